@@ -43,6 +43,8 @@ use_todays_binaries() { # some tests expect the two in one directory
 follow_the_upgrade_steps() {
     # Automatic failover no longer acknowledges writes that the archive lacks.
     replace '^failover = "on"$' 'failover = "on" # and, as before:\narchive_ack = "before"' docs/guides
+    # A rate can be set only for a user that exists.
+    replace '^mainstay protection user_rate.apiserver=off$' 'mainstay user add apiserver --no-password; &' docs/guides
     # A password for a user who was added without one is refused.
     replace 'ignored.expect_exit(0)' 'ignored.expect_exit(1)' tests/tests
     # A recovery uses the newer archive, and a restore finds earlier clusters by itself.

@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} requests a second are refused because of overload"
-          runbook: docs/guides/protection.md
+          runbook: docs/guides/sharing.md
 
       - alert: MainstayNearMemoryLimit
         expr: mainstay_memory_accounted_bytes / mainstay_memory_limit_bytes > 0.8
@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the memory are in use"
-          runbook: docs/guides/protection.md
+          runbook: docs/guides/sharing.md
 
       - alert: MainstayNearQuota
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8

@@ -24,3 +24,4 @@ mod released;
 mod runbook;
 mod rust_client;
 mod security;
+mod sharing;

@@ -25,6 +25,8 @@ pub struct Examined {
     pub examination: Examination,
     /// The cluster of this node; 0 if it has none.
     cluster_id: u64,
+    /// Whether the nodes were asked as root, to whom they name clients and prefixes.
+    is_for_root: bool,
     /// The other site of a pair, as it was when it last responded, or else by its stored name.
     pub last_other: Option<Site>,
 }
@@ -69,6 +71,7 @@ impl Examiner {
         let mut last = self.last.lock().await;
         if let Some((at, examined)) = &*last
             && at.elapsed() < FRESH
+            && examined.is_for_root == authorized.is_root()
         {
             return Arc::clone(examined);
         }
@@ -88,7 +91,12 @@ impl Examiner {
         let other = sites.find(|site| site.cluster_id != cluster_id && site.responded());
         let last_other = other.or_else(|| before?.last_other.as_ref()).cloned();
         let last_other = last_other.or_else(|| stored_other_site(authorized, cluster_id));
-        let examined = Arc::new(Examined { examination, cluster_id, last_other });
+        let examined = Arc::new(Examined {
+            examination,
+            cluster_id,
+            is_for_root: authorized.is_root(),
+            last_other,
+        });
         *last = Some((Instant::now(), Arc::clone(&examined)));
         examined
     }

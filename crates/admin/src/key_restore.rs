@@ -40,12 +40,14 @@ pub type KeyPages<'a, E> = BoxStream<'a, Result<Vec<KeyValue>, E>>;
 /// Puts keys back as they were at a revision of the store's own history.
 ///
 /// # Errors
-/// The user is no administrator, the revision cannot be read, or the difference is too large.
+/// The user may not read and write the keys, the revision cannot be read, or the difference is too
+/// large.
 pub async fn from_history(
     call: Call,
     request: KeyRestoreRequest,
 ) -> Result<Understood<KeysRestored>, Problem> {
-    call.admit_root("restore_keys").await?;
+    // Each read and write is checked against the permissions of the user.
+    call.admit_user("restore_keys").await?;
     let (service, context) = (&call.node.service, &call.context);
     if request.time.is_some() {
         let detail = format!("this route takes no \"time\", and nothing was done; {USE_THE_JOB}");

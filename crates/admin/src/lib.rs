@@ -6,6 +6,7 @@
 //! | [`report`] | gathers what the node says about itself |
 //! | `metrics` | that report and the node's counters as the page for Prometheus |
 //! | [`tables`], `table` | that report as tables, which the terminal and the console draw |
+//! | [`usage`] | who uses what: space by prefix, and load by client |
 //! | [`operations`] | the changes that are done when their request is answered |
 //! | [`jobs`], `job_table` | the work that takes long, with its progress |
 //! | [`key_restore`] | compares two states of some keys, and undoes the difference |
@@ -30,6 +31,7 @@ mod problem;
 pub mod report;
 mod table;
 pub mod tables;
+pub mod usage;
 
 pub use examiner::{Examined, Examiner};
 pub use metrics::MetricsFormat;

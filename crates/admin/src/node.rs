@@ -10,7 +10,6 @@ use mainstay_monitoring::{MonitoredNode, Reliability, RequestCounters};
 use mainstay_repair::Repairs;
 use mainstay_service::{Access, Authorized, Denied, Identity, RequestContext, Service};
 use mainstay_world::{Instant, Net, wall_clock_ms};
-use parking_lot::Mutex;
 
 use crate::{examiner::Examiner, job_table::JobTable, problem::Problem};
 
@@ -40,8 +39,8 @@ pub struct Node {
     pub(crate) started_wall_ms: u64,
     pub(crate) connections: Reading<ConnectionCounts>,
     pub(crate) certificates: Reading<Vec<CertificateReport>>,
-    /// Held from reading the limits to replacing them, so that no concurrent change is lost.
-    pub(crate) changing_protection: Mutex<()>,
+    /// The last cause of a nearly full store that was found. It is locked during a search.
+    pub(crate) space_cause: Arc<tokio::sync::Mutex<Option<(Instant, String)>>>,
 }
 
 /// Reads a value that a crate above this one owns.
@@ -127,7 +126,7 @@ impl Node {
             started_wall_ms: wall_clock_ms(),
             connections: parts.connections,
             certificates: parts.certificates,
-            changing_protection: Mutex::new(()),
+            space_cause: Arc::default(),
         })
     }
 

@@ -411,6 +411,12 @@ fn refused(refusal: &Refusal, detail: String) -> Problem {
         Refusal::TooManySessions { .. } | Refusal::TooManyLeases { .. } => {
             Problem::overloaded(detail, Duration::from_secs(1))
         }
+        Refusal::TooManyVisits { .. } => {
+            Problem::bad_request(ErrorCode::TooManyOperations, detail).of_limit("visited_keys")
+        }
+        Refusal::LimitReached(reached) => {
+            Problem::overloaded(detail, Duration::from_secs(1)).of_limit(reached.limit.name())
+        }
         Refusal::AnswerTooLarge { .. } => Problem::bad_request(ErrorCode::AnswerTooLarge, detail),
         Refusal::InvalidSetting { .. } => Problem::bad_request(ErrorCode::BadSetting, detail),
         Refusal::NotPrimary | Refusal::SiteChanged | Refusal::Diverged => {
@@ -421,7 +427,7 @@ fn refused(refusal: &Refusal, detail: String) -> Problem {
             AuthRefusal::RevisionChanged => {
                 Problem::unavailable(ErrorCode::PermissionsChanged, detail)
             }
-            AuthRefusal::FormatTooOld { .. } => {
+            AuthRefusal::FormatTooOld { .. } | AuthRefusal::LimitsNeedUpgrade { .. } => {
                 conflict(ErrorCode::FormatTooOld, "Not available yet")
             }
             AuthRefusal::RootUserMissing
@@ -439,6 +445,7 @@ fn refused(refusal: &Refusal, detail: String) -> Problem {
             | AuthRefusal::RoleNameEmpty
             | AuthRefusal::NameTooLong { .. }
             | AuthRefusal::NameReserved
+            | AuthRefusal::RootIsUnlimited
             | AuthRefusal::RangeEmpty => Problem::bad_request(ErrorCode::BadRequest, detail),
         },
     }

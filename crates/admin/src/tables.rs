@@ -4,11 +4,13 @@
 
 use std::cmp::Reverse;
 
+use bytesize::ByteSize;
 use mainstay_api::{
-    BreakerState, CircuitBreaker, Drill, LatencyBudget, ListedBase, MemberResults, NodeReport,
-    Protection, Refusals, Reliability, Repairs, ReportPart, Scrubbed, SiteHistoryEvent, SiteStatus,
-    Unit::{Count, Milliseconds, Plain},
-    VerifiedPart,
+    BreakerState, CircuitBreaker, ClientUsage, Drill, LatencyBudget, ListedBase, MemberResults,
+    NodeReport, Protection, Refusals, Reliability, Repairs, ReportPart, RoleUsage, Scrubbed,
+    SiteHistoryEvent, SiteStatus, SpaceKind, SpaceUsage,
+    Unit::{Bytes, Count, Milliseconds, Plain},
+    Usage, VerifiedPart,
 };
 use mainstay_diagnosis::Severity;
 
@@ -40,9 +42,91 @@ pub fn repair_events(members: &MemberResults<Repairs>) -> Table {
 /// The requests that the members have refused, the newest first.
 #[must_use]
 pub fn refusals(members: &MemberResults<Refusals>) -> Table {
-    let mut refusals = each(members, |found| &found.refusals);
+    let mut members = members.clone();
+    for refusal in members.nodes.values_mut().flat_map(|found| &mut found.refusals) {
+        if !refusal.address.is_empty() {
+            refusal.why += &format!(" (client {})", refusal.address);
+        }
+    }
+    let mut refusals = each(&members, |found| &found.refusals);
     refusals.sort_by_key(|(_node, refusal)| Reverse(refusal.at_ms));
     of_nodes(refusals).second_first().finish()
+}
+
+/// The space of the store by prefix.
+#[must_use]
+pub fn space(usage: &Usage) -> Table {
+    let name = |row: &&SpaceUsage| match row.kind {
+        SpaceKind::Prefix => legible(&row.prefix),
+        SpaceKind::OtherKeys => "(other keys)".to_owned(),
+        SpaceKind::Leases => "(leases)".to_owned(),
+        SpaceKind::Retries => "(idempotency keys)".to_owned(),
+        SpaceKind::Users => "(users and roles)".to_owned(),
+    };
+    Rows::of(&usage.space)
+        .column("Prefix", Plain, name)
+        .column("Keys", Count, |row| row.count)
+        .column("Now", Bytes, |row| row.live_bytes)
+        .column("History", Bytes, |row| row.history_bytes)
+        .column("Writes/s", Count, |row| row.writes_per_second)
+        .column("Last writer", Plain, |row| row.last_writer.clone())
+        .unknown_if(&["History", "Writes/s"], |row| {
+            !matches!(row.kind, SpaceKind::Prefix | SpaceKind::OtherKeys)
+        })
+        .finish()
+}
+
+/// The load of each client.
+#[must_use]
+pub fn clients(usage: &Usage) -> Table {
+    let address = |client: &&ClientUsage| match &client.addresses[..] {
+        [] => String::new(),
+        [only] => only.clone(),
+        [first, others @ ..] => format!("{first} +{}", others.len()),
+    };
+    Rows::of(&usage.clients)
+        .column("User", Plain, |client| client.user.clone())
+        .column("Address", Plain, address)
+        .column("Writes/s", Count, |client| client.writes_per_second)
+        .column("Reads/s", Count, |client| client.reads_per_second)
+        .column("In/s", Bytes, |client| client.received_bytes_per_second)
+        .column("Out/s", Bytes, |client| client.sent_bytes_per_second)
+        .column("Conns", Count, |client| client.connections)
+        .column("Watches", Count, |client| client.watches)
+        .column("Leases", Count, |client| client.leases)
+        .column("Refused/s", Count, |client| client.refusals_per_second)
+        .column("Mostly", Plain, |client| legible(&client.prefix))
+        .finish()
+}
+
+/// The limits of roles.
+#[must_use]
+pub fn role_limits(limits: &[RoleUsage]) -> Table {
+    Rows::of(limits)
+        .column("Role", Plain, |it| it.role.clone())
+        .column("Limit", Plain, |it| limit_text(it))
+        .finish()
+}
+
+/// One limit of a role in words, such as `space 28.0 MiB of 64.0 MiB`.
+#[must_use]
+pub fn limit_text(RoleUsage { limit, max, used, .. }: &RoleUsage) -> String {
+    let amount = |amount: u64| match limit.as_str() {
+        "space" => ByteSize(amount).to_string(),
+        "bytes" => format!("{}/s", ByteSize(amount)),
+        "requests" => format!("{amount}/s"),
+        _ => amount.to_string(),
+    };
+    format!(
+        "{limit} {}{}",
+        used.map_or_else(String::new, |used| amount(used) + " of "),
+        amount(*max)
+    )
+}
+
+/// A key as text; bytes that are not UTF-8 are escaped.
+fn legible(key: &[u8]) -> String {
+    str::from_utf8(key).map_or_else(|_binary| key.escape_ascii().to_string(), str::to_owned)
 }
 
 /// The limits that requests have met.

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     encoding::{As, Base64 as KeyEncoding, Decimal, encoding_of_remote},
     store::text_fields::{MalformedTxn, object_with_range},
+    usage::RoleUsage,
 };
 
 /// A password. Its `Debug` form does not contain it.
@@ -186,6 +187,9 @@ pub struct Role {
     /// What it allows; role `root` allows everything.
     #[serde(with = "As::<Vec<PermissionJson>>")]
     pub permissions: Vec<Permission>,
+    /// The limits that its users share.
+    #[serde(default)]
+    pub limits: Vec<RoleUsage>,
 }
 
 /// All roles.

@@ -8,10 +8,10 @@
 //! [`OPENAPI`] describes the operations. `scripts/generate-openapi.sh` generates it from the node's
 //! routes and these types, to which the feature `schema` adds their JSON Schema.
 //!
-//! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery`, `jobs` and
-//! `doctor`. `report` joins those about one node, `report_part` declares where their fields are shown,
-//! `problem` has the errors, `states` the enums for
-//! roles and causes, and `encoding` the encodings of fields. This crate does no I/O.
+//! The modules follow the routes: `store`, `auth`, `cluster`, `node`, `disaster_recovery`, `jobs`,
+//! `usage` and `doctor`. `report` joins those about one node, `report_part` declares where their
+//! fields are shown, `problem` has the errors, `states` the enums for roles and causes, and
+//! `encoding` the encodings of fields. This crate does no I/O.
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
@@ -38,6 +38,7 @@ mod states;
 mod store;
 mod string_enum;
 mod understood;
+mod usage;
 
 pub use auth::{
     AuthChange, AuthChanged, AuthStatus, Keys, LoggedIn, LoginRequest, Password, PermissionRequest,
@@ -99,7 +100,7 @@ pub use store::{
     import::{ImportProgress, ImportRequest, ImportState},
     key_restore::{KeyChange, KeyRestoreRequest, KeyRestoreResult},
     keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, Pair, Written},
-    lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, SessionOpened},
+    lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, LeasesRevoked, SessionOpened},
     lock::{LockGranted, LockHolder, LockList, LockStatus},
     text_fields::MalformedTxn,
     txn::TxnForm,
@@ -107,3 +108,4 @@ pub use store::{
     watch::{Cancelled, Change, EventForm, InitialState, Progress, StartCompacted, WatchProgress},
 };
 pub use understood::Understood;
+pub use usage::{ClientUsage, NodeUsage, RoleUsage, SpaceKind, SpaceUsage, Usage};

@@ -65,7 +65,7 @@ pub(crate) enum Command {
     Txn(data::txn::TxnArguments),
     /// Print the changes of a key, or of all keys with a prefix
     Watch(data::watch::WatchArguments),
-    /// Show a key's versions, who wrote them, its lease and its watchers
+    /// Show who changed a key or a prefix and when, and the key's lease and watchers
     Explain(data::explain::ExplainArguments),
     /// Run a command while holding a lock
     Lock(data::lock::LockArguments),
@@ -79,13 +79,17 @@ pub(crate) enum Command {
     ReadOnly(cluster::read_only::ReadOnlyArguments),
     /// Show the state of the cluster and its members
     Status(cluster::status::StatusArguments),
+    /// Show which keys take the space, and which clients make the load
+    Top(cluster::top::TopArguments),
+    /// Show or change the cluster's settings, such as its quota
+    Settings(cluster::settings::SettingsArguments),
     /// List, add, promote and remove members
     Member(cluster::member::MemberArguments),
     /// Enable or disable authentication
     Auth(auth::enable::AuthArguments),
     /// Add, change and list users
     User(auth::user::UserArguments),
-    /// Add, change and list roles
+    /// Add, change, limit and list roles
     Role(auth::role::RoleArguments),
     /// Transfer leadership to another node
     Leader(cluster::leader::LeaderArguments),
@@ -231,6 +235,7 @@ impl Command {
             | Self::Leader(_)
             | Self::RevertEtcd(_)
             | Self::ImportEtcd(_) => true,
+            Self::Settings(settings) => settings.changes_something(),
             Self::Lease(lease) => lease.changes_something(),
             Self::RestoreKeys(restore) => restore.changes_something(),
             Self::Dr(dr) => dr.changes_something(),
@@ -252,6 +257,7 @@ impl Command {
             | Self::Lock(_)
             | Self::Elect(_)
             | Self::Status(_)
+            | Self::Top(_)
             | Self::Detector(_)
             | Self::Refusals(_)
             | Self::Repairs(_)
@@ -330,7 +336,10 @@ fn is_on(variable: &str) -> bool {
 }
 
 /// The commands that print a table on a terminal. The others print a value or a sentence.
-const WITH_TABLES: [&str; 25] = [
+const WITH_TABLES: [&str; 28] = [
+    "top",
+    "settings",
+    "role limit",
     "check-etcd",
     "canary",
     "scrub",

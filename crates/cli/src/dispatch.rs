@@ -13,7 +13,7 @@ use crate::{
         auth::{enable, role, tls, user},
         cluster::{
             canary, detector, doctor, health, leader, member, protection, read_only, refusals,
-            reliability, repairs, scrub, status,
+            reliability, repairs, scrub, settings, status, top,
         },
         completion, config,
         data::{compact, del, explain, get, lease, lock, put, txn, watch},
@@ -77,6 +77,8 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<Exit> {
         Command::Status(status) => {
             on_one_thread(status::run(&status, &client()?, &cluster.examination_scope(), output))
         }
+        Command::Top(it) => on_one_thread(top::run(&it, &client()?, output)),
+        Command::Settings(it) => on_one_thread(settings::run(&it, &client()?, output)),
         Command::Member(member) => on_one_thread(member::run(&member, &client()?, output)),
         Command::Auth(auth) => on_one_thread(enable::run(&auth, &client()?, output)),
         Command::User(user) => on_one_thread(user::run(user, &client()?, output)),

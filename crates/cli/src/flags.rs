@@ -1,5 +1,6 @@
 //! Flags and argument values that several commands share.
 
+pub(crate) mod assignment;
 pub(crate) mod cluster;
 pub(crate) mod credentials;
 pub(crate) mod lease_id;

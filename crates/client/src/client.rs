@@ -19,6 +19,8 @@ pub struct Client {
     pub(crate) if_lock: Option<http::HeaderValue>,
     /// Whether its changes may have an empty prefix.
     pub(crate) is_forced: bool,
+    /// Whether puts, deletions and transactions are only checked.
+    pub(crate) is_dry_run: bool,
 }
 
 /// The state shared by the clones of a client.
@@ -76,6 +78,7 @@ impl Client {
             }),
             if_lock: None,
             is_forced: false,
+            is_dry_run: false,
         }
     }
 
@@ -137,12 +140,21 @@ impl Client {
         Self { is_forced: true, ..self.clone() }
     }
 
+    /// A clone whose puts, deletions and transactions are checked and answered, but change nothing.
+    /// Its other calls take effect.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_dry_writes(&self) -> Self {
+        Self { is_dry_run: true, ..self.clone() }
+    }
+
     /// Another client on the same network, whose writes have the same guard.
     fn with(&self, options: ClientOptions, credentials: Option<Credentials>) -> Self {
         let (net, buggify) = (Arc::clone(&self.shared.net), self.shared.buggify.clone());
         Self {
             if_lock: self.if_lock.clone(),
             is_forced: self.is_forced,
+            is_dry_run: self.is_dry_run,
             ..Self::of(net, options, credentials, buggify)
         }
     }

@@ -10,11 +10,12 @@ use maud::{DOCTYPE, Html, html};
 use super::widgets::icon;
 
 /// The entries of the navigation: address, name and icon.
-const NAVIGATION: [(&str, &str, &str); 9] = [
+const NAVIGATION: [(&str, &str, &str); 10] = [
     ("overview", "Overview", "M2 10h4l2.5-6 3 12 2.5-6h4"),
     ("members", "Members", "M3 3.5h14v5H3zM3 11.5h14v5H3zM6 6h.1M6 14h.1"),
     ("keys", "Keys", "M4 3v12h5M4 7h5M12 7h5M12 15h5"),
     ("leases", "Leases and locks", "M4.5 9h11v8h-11zM7 9V6a3 3 0 0 1 6 0v3"),
+    ("usage", "Usage", "M4 17v-6M10 17V3M16 17V8"),
     ("recovery", "Recovery", "M3.3 12a7 7 0 1 0 .6-5.5M3.5 3v4h4M10 6.5V10l2.5 1.5"),
     ("events", "Events", "M3.5 5h.1M3.5 10h.1M3.5 15h.1M7 5h10M7 10h10M7 15h7"),
     ("users", "Users", "M10 9.5a3.2 3.2 0 1 0-.1 0zM3.5 17c1-6 12-6 13 0"),

@@ -42,7 +42,9 @@ use mainstay_service::{Authorized, RequestContext};
 
 use self::{
     journal::Journal,
-    pages::{admin, backups, events, keys, leases, members, overview, recovery, runbook, users},
+    pages::{
+        admin, backups, events, keys, leases, members, overview, recovery, runbook, usage, users,
+    },
     samples::ChartSamples,
 };
 
@@ -126,6 +128,7 @@ fn routes() -> Router<SharedState> {
         .route("/console/keys", read(BoxedHandler::new(keys::page)))
         .route("/console/value", read(BoxedHandler::new(keys::download)))
         .route("/console/leases", read(BoxedHandler::new(leases::page)))
+        .route("/console/usage", read(BoxedHandler::new(usage::page)))
         .route("/console/recovery", read(BoxedHandler::new(recovery::page)))
         .route("/console/backups", read(BoxedHandler::new(backups::page)))
         .route("/console/events", read(BoxedHandler::new(events::page)))

@@ -9,6 +9,7 @@ pub(super) mod members;
 pub(super) mod overview;
 pub(super) mod recovery;
 pub(super) mod runbook;
+pub(super) mod usage;
 pub(super) mod users;
 
 use http::StatusCode;

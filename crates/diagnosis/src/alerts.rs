@@ -74,7 +74,7 @@ fn of_fact(fact: &Fact, diagnosis: &Diagnosis) -> Option<AlertCondition> {
     let cause = summary(diagnosis, |condition| match kind.rule().shown {
         Shown::Through(states) => states.contains(&condition.state),
         Shown::As(_own) => condition.fact == Some(kind),
-        Shown::Remark => false,
+        Shown::Remark | Shown::Cause => false,
     });
     let summary = cause.unwrap_or_else(|| fact.detail.clone());
     match kind.rule().alert {

@@ -77,6 +77,8 @@ pub(crate) enum Shown {
     Through(&'static [State]),
     /// As a remark below a diagnosis that finds nothing else.
     Remark,
+    /// As a remark below any diagnosis, because it may explain it.
+    Cause,
 }
 
 /// The condition that a fact is by itself.
@@ -101,6 +103,10 @@ impl Rule {
 
     pub(crate) const fn remark() -> Self {
         Self::new(Shown::Remark)
+    }
+
+    pub(crate) const fn cause() -> Self {
+        Self::new(Shown::Cause)
     }
 
     const fn new(shown: Shown) -> Self {

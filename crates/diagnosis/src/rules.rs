@@ -55,7 +55,9 @@ pub fn diagnose(deployment: &Deployment) -> Diagnosis {
 
 /// The diagnosis, given the results of the doctor's checks that have `failed`.
 pub(crate) fn diagnose_with(deployment: &Deployment, failed: &[Condition]) -> Diagnosis {
-    writes::add(deployment, causes(deployment, failed))
+    let mut diagnosis = writes::add(deployment, causes(deployment, failed));
+    diagnosis.main.consequences.extend(facts::explanations(deployment));
+    diagnosis
 }
 
 /// The same before the main condition says whether writes succeed.

@@ -162,7 +162,7 @@ table! {
         severity: Severity::Critical,
         headline: "refuses writes for lack of memory",
         advice: "Delete what is not needed and compact, or give the node more memory.",
-        page: "guides/protection.md",
+        page: "guides/sharing.md",
     })
     .fails(Check::Memory, Blocks::Writes)
     .alerts_read_only();
@@ -254,6 +254,18 @@ table! {
     BreakerOpen "breaker_open" => Rule::remark().alerts("breaker_open", HOLD);
     /// Old versions of keys are filling the store, and nothing compacts them.
     HistoryGrows "history_grows" => Rule::remark();
+    /// A client has used up its share of the connections, the memory, the leases or the idempotency
+    /// keys, and is refused more. Other clients are served.
+    ShareUsedUp "share_used_up" => Rule::own(OwnCondition {
+        severity: Severity::Warning,
+        headline: "refuses a client that has used up its share",
+        advice: "Find the client with mainstay top, and stop or limit it.",
+        page: "guides/sharing.md",
+    });
+    /// One client sends many requests or is often refused. Only root is told.
+    BusyClient "busy_client" => Rule::cause();
+    /// What takes the most space in a nearly full store. Only root is told.
+    SpaceCause "space_cause" => Rule::cause();
 }
 
 const ETCD_ALARM: Rule = Rule::own(OwnCondition {

@@ -1,13 +1,13 @@
 //! The entry point of the etcd API: dispatches requests to the services.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
 use http_body::Body as HttpBody;
 use http_body_util::Full;
 use mainstay_consensus::{Cluster, Log, Replica};
-use mainstay_service::Service;
+use mainstay_service::{Remote, Service};
 use mainstay_world::BoxFuture;
 use tonic::{Status, body::Body};
 use tower::BoxError;
@@ -112,7 +112,7 @@ impl EtcdApi {
     /// Handles one request of `client`.
     pub fn handle<B>(
         &self,
-        client: SocketAddr,
+        client: Remote,
         request: Request<B>,
     ) -> BoxFuture<'_, Response<EtcdResponseBody>>
     where
@@ -153,7 +153,7 @@ impl EtcdApi {
 
     fn handle_general(
         &self,
-        client: SocketAddr,
+        client: Remote,
         request: Request<Body>,
     ) -> BoxFuture<'_, Response<EtcdResponseBody>> {
         Box::pin(async move {
@@ -181,7 +181,7 @@ impl EtcdApi {
 
     async fn call_service(
         &self,
-        client: SocketAddr,
+        client: Remote,
         mut request: Request<Body>,
     ) -> Response<EtcdResponseBody> {
         // As in etcd, responses are compressed only for clients that compress their requests;
@@ -190,7 +190,10 @@ impl EtcdApi {
             request.headers_mut().remove(GRPC_ACCEPT_ENCODING);
         }
         let request = request.map(|body| {
-            Body::new(BudgetedRequestBody::new(body, self.state.service.body_budget()))
+            Body::new(BudgetedRequestBody::new(
+                body,
+                &self.state.service.body_budget().of(client.connection.as_ref()),
+            ))
         });
         self.router.call(client, request).await.map(EtcdResponseBody::general)
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::Response;
 use mainstay_consensus::{ReadOnlyReason, RequestRejection};
-use mainstay_kv::{AuthRefusal, QueryError, Refusal};
+use mainstay_kv::{AuthRefusal, QueryError, Refusal, limits::StoredLimit};
 use mainstay_peer::message::{HandOverError, MembershipError};
 use mainstay_service::{Denied, ServiceError, request_limits::BudgetExceeded};
 use mainstay_world::whole_ms;
@@ -146,7 +146,7 @@ pub(crate) fn from_service(error: ServiceError) -> Status {
         }
         ServiceError::Query(error) => from_query_error(error),
         ServiceError::Overloaded { limit, retry_after, .. } => {
-            overloaded(limit.name(), retry_after)
+            explained(overloaded(limit.name(), retry_after), &error)
         }
         ServiceError::ResponseTooLarge { .. } => response_too_large(&error),
         ServiceError::RequestRejection(rejection) => from_not_taken(&rejection),
@@ -177,6 +177,16 @@ fn overloaded(limit: &'static str, retry_after: Duration) -> Status {
     metadata.insert("mainstay-limit", MetadataValue::from_static(limit));
     metadata.insert("retry-after", after_ms.div_ceil(1_000).into());
     metadata.insert("grpc-retry-pushback-ms", after_ms.into());
+    status
+}
+
+/// Adds the whole reason as metadata, to a status whose text has to be etcd's.
+fn explained(mut status: Status, why: &dyn std::fmt::Display) -> Status {
+    let text: String =
+        why.to_string().chars().map(|it| if matches!(it, ' '..='~') { it } else { '?' }).collect();
+    status
+        .metadata_mut()
+        .insert("mainstay-detail", text.parse().expect("has only printable characters"));
     status
 }
 
@@ -216,6 +226,8 @@ fn from_auth_refusal(refusal: &AuthRefusal) -> Status {
         AuthRefusal::FormatTooOld { .. }
         | AuthRefusal::NameTooLong { .. }
         | AuthRefusal::NameReserved
+        | AuthRefusal::RootIsUnlimited
+        | AuthRefusal::LimitsNeedUpgrade { .. }
         | AuthRefusal::TooMany { .. } => {
             Status::failed_precondition(format!("etcdserver: {refusal}"))
         }
@@ -235,6 +247,16 @@ fn from_refusal(refusal: &Refusal) -> Status {
         Refusal::LeaseTtlTooLarge { .. } => ttl_too_large(),
         Refusal::SpaceExceeded { .. } => no_space(),
         Refusal::TooManyLeases { .. } => too_many_requests(),
+        Refusal::LimitReached(reached) => explained(
+            match reached.limit {
+                StoredLimit::RoleSpace(_) => no_space(),
+                StoredLimit::RoleLeases(_) | StoredLimit::Share(_) => {
+                    overloaded(reached.limit.name(), Duration::from_secs(1))
+                }
+            },
+            refusal,
+        ),
+        Refusal::TooManyVisits { .. } => Status::invalid_argument(format!("etcdserver: {refusal}")),
         Refusal::AnswerTooLarge { .. } => response_too_large(refusal),
         Refusal::Auth(refusal) => from_auth_refusal(refusal),
         other => Status::failed_precondition(format!("etcdserver: {other}")),

@@ -15,8 +15,7 @@ mod requests;
 #[cfg(test)]
 mod tests;
 mod transcoder;
-
-use std::net::SocketAddr;
+mod turns;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
@@ -26,7 +25,7 @@ use http::{
 };
 use http_body_util::Full;
 use mainstay_etcd_protocol::schema;
-use mainstay_service::CertificateUser;
+use mainstay_service::{CertificateUser, Remote};
 use prost_reflect::MessageDescriptor;
 use tonic::{Status, body::Body};
 
@@ -43,6 +42,7 @@ use crate::{
 };
 
 pub(crate) use self::error_response::refusal;
+use self::turns::Turns;
 
 /// The path prefix of the API's beta version.
 const OLD_PREFIX: &str = "/v3beta/";
@@ -68,7 +68,7 @@ fn method(path: &str) -> Option<&'static schema::Method> {
 /// Handles one request of `client`.
 pub(crate) async fn handle(
     router: &GrpcRouter,
-    client: SocketAddr,
+    client: Remote,
     request: Request<Body>,
 ) -> Response<Body> {
     let Some(call) = method(request.uri().path()) else {
@@ -83,18 +83,19 @@ pub(crate) async fn handle(
 async fn call_service(
     router: &GrpcRouter,
     call: &'static schema::Method,
-    client: SocketAddr,
+    client: Remote,
     request: Request<Body>,
 ) -> Result<Response<Body>, Status> {
     let (head, body) = request.into_parts();
     let (api, metadata) = (router.api(), metadata(&head.headers));
-    let context = context_of(client, call.path, &metadata, &head.extensions);
+    let context = context_of(client.clone(), call.path, &metadata, &head.extensions);
     if lacks_leader(api, &metadata) {
         api.require_leader(context.deadline).await?;
     }
     authenticate_early(api, &context, call).await?;
     let limits = MessageLimits::new(call, &api.service.settings());
-    let mut requests = JsonRequests::new(body, limits, api.service.body_budget().clone());
+    let mut requests =
+        JsonRequests::new(body, limits, api.service.body_budget().of(client.connection.as_ref()));
     let body = if call.client_streams {
         // Waits for the first message, so that malformed JSON is refused with its own error.
         let first = stream::iter(requests.next().await?.map(Ok));
@@ -109,6 +110,7 @@ async fn call_service(
     if let Some(user) = head.extensions.get::<CertificateUser>() {
         request.extensions_mut().insert(user.clone());
     }
+    let turns = Turns::new(api.service.clone(), client.clone());
     let response = router.call(client, request).await;
     if let Some(status) = Status::from_header_map(response.headers())
         && status.code() != tonic::Code::Ok
@@ -116,13 +118,13 @@ async fn call_service(
         return Err(status);
     }
     if response.extensions().get::<ChunkedResponse>().is_some() {
-        return Ok(json_response(transcoder::converted(response.into_body(), &call.output)));
+        return Ok(json_response(transcoder::converted(response.into_body(), &call.output, turns)));
     }
     let frames = FrameReader::new(response.into_body());
     if call.server_streams {
-        Ok(lines(frames, &call.output))
+        Ok(lines(frames, &call.output, turns))
     } else {
-        one(frames, &call.output).await
+        one(frames, &call.output, turns).await
     }
 }
 
@@ -130,20 +132,23 @@ async fn call_service(
 async fn one(
     mut frames: FrameReader,
     output: &MessageDescriptor,
+    mut turns: Turns,
 ) -> Result<Response<Body>, Status> {
     let message = frames.next().await?.ok_or_else(unreadable)?;
     // The status follows the message.
     frames.next().await?;
+    turns.spend(message.len()).await;
     Ok(json_response(Body::new(Full::new(json_between("", output, message, "")?))))
 }
 
 /// Converts a stream to one line per message; an error is the last line.
-fn lines(frames: FrameReader, output: &'static MessageDescriptor) -> Response<Body> {
-    let lines = stream::unfold(Some(frames), move |frames| async move {
-        let mut frames = frames?;
+fn lines(frames: FrameReader, output: &'static MessageDescriptor, turns: Turns) -> Response<Body> {
+    let lines = stream::unfold(Some((frames, turns)), move |state| async move {
+        let (mut frames, mut turns) = state?;
         let message = frames.next().await.transpose()?;
+        turns.spend(message.as_ref().map_or(0, Bytes::len)).await;
         match message.and_then(|message| json_between("{\"result\":", output, message, "}\n")) {
-            Ok(line) => Some((Ok(line), Some(frames))),
+            Ok(line) => Some((Ok(line), Some((frames, turns)))),
             Err(status) => Some((Ok(last_line(&status)), None)),
         }
     });

@@ -9,7 +9,6 @@ mod methods;
 
 use std::{
     future::ready,
-    net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -22,6 +21,7 @@ use http::{HeaderMap, Request, Response, request};
 use http_body_util::BodyExt as _;
 use mainstay_etcd_protocol::schema::{self, METHODS};
 use mainstay_replica::histogram::{DurationCounts, DurationHistogram};
+use mainstay_service::Remote;
 use mainstay_world::Instant;
 use tonic::{Code, Status, body::Body};
 
@@ -99,7 +99,7 @@ impl GrpcRouter {
     }
 
     /// Handles one call of `client`.
-    pub(crate) async fn call(&self, client: SocketAddr, request: Request<Body>) -> Response<Body> {
+    pub(crate) async fn call(&self, client: Remote, request: Request<Body>) -> Response<Body> {
         let Some(method) = self.method(request.uri().path()) else {
             return error::response(&unknown(request.uri().path()));
         };
@@ -136,7 +136,7 @@ impl GrpcRouter {
     /// Handles a unary call whose message has been read, without tonic.
     pub(crate) fn call_directly<'a>(
         &'a self,
-        client: SocketAddr,
+        client: Remote,
         head: &request::Parts,
         message: Bytes,
     ) -> impl Future<Output = Result<UnaryResponse, Status>> + use<'a> {

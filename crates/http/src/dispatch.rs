@@ -6,7 +6,7 @@
 pub(crate) mod origin_policy;
 pub(crate) mod port_policy;
 
-use std::{future::ready, net::SocketAddr, sync::Arc};
+use std::{future::ready, sync::Arc};
 
 use axum::{
     Extension, Router,
@@ -24,6 +24,7 @@ use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
 use mainstay_etcd::EtcdApi;
 use mainstay_monitoring::RouteCounts;
+use mainstay_service::Remote;
 use mainstay_world::{BoxFuture, Instant};
 use tower::ServiceExt as _;
 
@@ -107,7 +108,7 @@ impl Dispatcher {
     /// the largest handler, all of which is copied for every request.
     pub(crate) fn respond(
         &self,
-        client: SocketAddr,
+        client: Remote,
         is_plain_loopback: bool,
         request: Request<RequestBody>,
     ) -> impl Future<Output = Response<Body>> {

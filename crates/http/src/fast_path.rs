@@ -243,7 +243,11 @@ async fn put(
         Box::pin(state.service.authorize(&context, "put", Access::Status)).await?;
     }
     let limit = state.service.settings().value_bytes_max;
-    let value = state.read_body(body, usize::try_from(limit).unwrap_or(usize::MAX));
+    let value = state.read_body(
+        body,
+        usize::try_from(limit).unwrap_or(usize::MAX),
+        context.connection.as_ref(),
+    );
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
     let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
     let (revision, created, repeated) = match conditions {

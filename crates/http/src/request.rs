@@ -13,7 +13,7 @@ pub(crate) mod query;
 pub(crate) mod raw_plus;
 pub(crate) mod recent_commands;
 
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 use axum::{
     extract::{FromRequest, FromRequestParts, Request, path::ErrorKind, rejection::PathRejection},
@@ -22,7 +22,7 @@ use axum::{
 use http::{header::CONTENT_TYPE, request::Parts};
 use mainstay_admin::{Call, Problem};
 use mainstay_api::ErrorCode;
-use mainstay_service::{Priority, RequestContext};
+use mainstay_service::{Priority, Remote, RequestContext};
 use mainstay_world::Instant;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
@@ -40,7 +40,7 @@ pub(crate) type StoreResult<T> = Result<(ResponseRevision, Json<T>), ErrorRespon
 /// What is known about a request before it is routed; one of its extensions.
 #[derive(Debug, Clone)]
 pub struct RequestInfo {
-    pub(crate) client: SocketAddr,
+    pub(crate) client: Remote,
     pub(crate) started: Instant,
     /// Whether the node was stopping then.
     pub(crate) is_stopping: bool,
@@ -55,7 +55,7 @@ impl RequestInfo {
 
     /// The context of the request.
     pub fn context(&self, priority: Priority, head: &Parts) -> Result<RequestContext, Problem> {
-        let context = context::read(self.client, self.started, priority, head)?;
+        let context = context::read(self.client.clone(), self.started, priority, head)?;
         Ok(RequestContext { dry_run: self.dry_run, ..context })
     }
 }

@@ -16,7 +16,7 @@ mod rejected_connection;
 mod responder;
 pub(crate) mod starting;
 
-use std::{error::Error, net::SocketAddr, sync::Arc, time::Duration};
+use std::{error::Error, sync::Arc, time::Duration};
 
 use mainstay_consensus::Replica;
 use mainstay_tls::certified_client;
@@ -125,10 +125,13 @@ async fn accept(
     let mut logged_at: Option<Instant> = None;
     loop {
         match listener.accept().await {
-            Ok((stream, client)) => match connections.open() {
+            Ok((stream, client)) => match connections
+                .open_or_make_room(|max| dispatcher.state.service.open_connection(client, max))
+                .await
+            {
                 Some(open) => {
                     let responder = Responder::Dispatcher(Arc::clone(dispatcher));
-                    let serving = serve(responder, stream, client, open, stages.clone());
+                    let serving = serve(responder, stream, open, stages.clone());
                     #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
                     mainstay_world::spawn(serving);
                 }
@@ -150,7 +153,6 @@ async fn accept(
 async fn serve(
     responder: Responder,
     stream: Stream,
-    address: SocketAddr,
     open: OpenConnection,
     stages: watch::Receiver<ShutdownStage>,
 ) {
@@ -160,8 +162,7 @@ async fn serve(
     };
     let (stream, listener) = listener_kind::unmark(stream);
     let certified = certified_client(&stream);
-    let client =
-        ClientConnection { responder, address, certified, listener, open, refused: Notify::new() };
+    let client = ClientConnection { responder, certified, listener, open, refused: Notify::new() };
     let stream = MeteredStream::new(stream, Arc::clone(&client.open.state), traffic);
     tokio::select! {
         biased;

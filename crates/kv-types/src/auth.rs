@@ -120,4 +120,15 @@ pub enum AuthRefusal {
         /// The limit.
         limit: u64,
     },
+    /// Limits for the role `root`.
+    #[error("the role root cannot have limits, because it must be able to remove them")]
+    RootIsUnlimited,
+    /// Limits under a format that cannot store them.
+    #[error(
+        "limits can be stored only when all members are upgraded; this cluster follows format {in_force}"
+    )]
+    LimitsNeedUpgrade {
+        /// The present format.
+        in_force: u64,
+    },
 }

@@ -131,6 +131,17 @@ impl Txn {
         })
     }
 
+    /// Whether a compare or a read names more than a single key.
+    #[must_use]
+    pub fn reads_a_range(&self) -> bool {
+        self.compares.iter().any(|compare| compare.range.end != RangeEnd::Single)
+            || self.success.iter().chain(&self.failure).any(|operation| match operation {
+                Operation::Range(query) => query.range.end != RangeEnd::Single,
+                Operation::Txn(nested) => nested.reads_a_range(),
+                Operation::Put(_) | Operation::Delete(_) => false,
+            })
+    }
+
     /// Whether neither branch writes; such a transaction is a read and needs no log entry.
     #[must_use]
     pub fn is_read_only(&self) -> bool {
@@ -153,7 +164,8 @@ impl Txn {
     }
 
     /// Whether this is a wrapper of [`Self::guarded`].
-    fn is_guard(&self) -> bool {
+    #[must_use]
+    pub fn is_guard(&self) -> bool {
         matches!(
             (&self.compares[..], &self.success[..], &self.failure[..]),
             (

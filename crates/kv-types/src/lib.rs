@@ -11,6 +11,7 @@
 //! | [`outcome`], `event` | the results of writes, for the writer and for watchers |
 //! | [`auth`] | permissions |
 //! | `settings` | the replicated limits and timings |
+//! | [`limits`] | the limits of roles, and the share of one client |
 //! | [`lock_key`] | how the keys of locks are named |
 //! | `txn_depth` | the limit on nesting while a transaction is decoded |
 
@@ -19,6 +20,7 @@ pub mod command;
 mod event;
 pub mod import;
 mod key_range;
+pub mod limits;
 pub mod lock_key;
 pub mod outcome;
 pub mod query;

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Import, LOCK_RETRY_FORMAT, Refusal, SettingValues, Settings,
     auth::{AuthCommand, TOKEN_VERIFIERS_FORMAT},
+    limits::LIMITS_FORMAT,
     pair::PAIR_FORMAT,
     site::SiteCommand,
 };
@@ -111,6 +112,9 @@ impl Command {
                 SiteCommand::AddTokenVerifier(_) if settings.format < TOKEN_VERIFIERS_FORMAT => {
                     Err(Refusal::Unsupported)
                 }
+                SiteCommand::ExpireLeasesOf(_) if settings.format < LIMITS_FORMAT => {
+                    Err(Refusal::Unsupported)
+                }
                 SiteCommand::ExtendLease { ttl_ms, .. } => check_ttl(*ttl_ms),
                 SiteCommand::ChangeSettings(values) => settings.with(values).map(drop),
                 _ => Ok(()),
@@ -156,7 +160,10 @@ impl Command {
         match self {
             Self::Import(_) => false,
             Self::LeaseRevoke { .. } | Self::LeaseKeepAlive { .. } => true,
-            Self::Site(command) => matches!(**command, SiteCommand::ExtendLease { .. }),
+            Self::Site(command) => matches!(
+                **command,
+                SiteCommand::ExtendLease { .. } | SiteCommand::ExpireLeasesOf(_)
+            ),
             other => other.is_held_back(),
         }
     }

@@ -37,6 +37,8 @@ pub struct LeaseView {
     pub ttl_ms: u64,
     /// The remaining time to live on the replicated clock, in milliseconds.
     pub remaining_ms: u64,
+    /// The user that has granted it, if that is recorded.
+    pub user: Option<String>,
     /// The attached keys, sorted.
     pub keys: Vec<Bytes>,
 }
@@ -57,6 +59,8 @@ pub(crate) struct LeaseTable {
     deadlines: BTreeSet<(u64, u64)>,
     /// By lease; only for leases that a user has granted.
     owners: BTreeMap<u64, LeaseOwner>,
+    /// The same by user.
+    by_user: BTreeMap<Box<str>, BTreeSet<u64>>,
     hash: StateHash,
     pub(crate) locks: LockKeys,
 }
@@ -107,12 +111,45 @@ impl LeaseTable {
     pub(crate) fn set_owner(&mut self, id: u64, owner: LeaseOwner) -> Option<()> {
         (self.contains(id) && !self.owners.contains_key(&id)).then(|| {
             self.hash += owner_hash(id, &owner);
+            self.by_user.entry(owner.user.clone()).or_default().insert(id);
             self.owners.insert(id, owner);
         })
     }
 
     pub(crate) fn owner(&self, id: u64) -> Option<&LeaseOwner> {
         self.owners.get(&id)
+    }
+
+    /// The number of leases that `user` has granted.
+    pub(crate) fn count_of(&self, user: &str) -> u64 {
+        self.by_user.get(user).map_or(0, |ids| ids.len() as u64)
+    }
+
+    /// The same for every user that has any.
+    pub(crate) fn counts_by_user(&self) -> impl Iterator<Item = (&str, u64)> {
+        self.by_user.iter().map(|(user, ids)| (&**user, ids.len() as u64))
+    }
+
+    /// The ids from `first` on, ascending: of all leases, or of those that `user` has granted.
+    pub(crate) fn ids_from(
+        &self,
+        first: u64,
+        user: Option<&str>,
+    ) -> impl Iterator<Item = u64> + use<'_> {
+        let all = user.is_none().then(|| self.leases.range(first..).map(|(id, _lease)| *id));
+        let own =
+            user.and_then(|user| self.by_user.get(user)).map(|ids| ids.range(first..).copied());
+        all.into_iter().flatten().chain(own.into_iter().flatten())
+    }
+
+    /// Lets at most `count_max` leases of `user` expire now; returns their number.
+    pub(crate) fn expire_of(&mut self, user: &str, clock_ms: u64, count_max: usize) -> u64 {
+        let alive = self.ids_from(0, Some(user)).filter(|id| self.is_alive(*id, clock_ms));
+        let ids: Vec<u64> = alive.take(count_max).collect();
+        for id in &ids {
+            self.set_deadline(*id, |_ttl_ms| clock_ms, clock_ms);
+        }
+        ids.len() as u64
     }
 
     /// The owners, by lease.
@@ -122,8 +159,19 @@ impl LeaseTable {
 
     /// Renews a lease that has not expired and returns its time to live.
     pub(crate) fn renew(&mut self, id: u64, clock_ms: u64) -> Option<u64> {
+        self.set_deadline(id, |ttl_ms| clock_ms.saturating_add(ttl_ms), clock_ms)
+    }
+
+    /// Gives a lease that has not expired the deadline that follows from its time to live, and
+    /// returns that time.
+    fn set_deadline(
+        &mut self,
+        id: u64,
+        deadline_of: impl FnOnce(u64) -> u64,
+        clock_ms: u64,
+    ) -> Option<u64> {
         let lease = self.leases.get_mut(&id).filter(|lease| lease.deadline_ms > clock_ms)?;
-        let deadline_ms = clock_ms.saturating_add(lease.ttl_ms);
+        let deadline_ms = deadline_of(lease.ttl_ms);
         if deadline_ms != lease.deadline_ms {
             self.hash -= row_hash(id, lease.ttl_ms, lease.deadline_ms);
             self.hash += row_hash(id, lease.ttl_ms, deadline_ms);
@@ -169,6 +217,11 @@ impl LeaseTable {
         self.hash -= row_hash(id, lease.ttl_ms, lease.deadline_ms);
         if let Some(owner) = self.owners.remove(&id) {
             self.hash -= owner_hash(id, &owner);
+            let ids = self.by_user.get_mut(&owner.user).expect("both maps have the same owners");
+            ids.remove(&id);
+            if ids.is_empty() {
+                self.by_user.remove(&owner.user);
+            }
         }
         for key in &lease.keys {
             self.locks.detach(key, id);
@@ -253,13 +306,14 @@ impl LeaseTable {
         self.leases.get(&id).map(|lease| lease.deadline_ms.saturating_sub(clock_ms))
     }
 
-    pub(crate) fn view(&self, id: u64, clock_ms: u64) -> Option<LeaseView> {
+    pub(crate) fn view(&self, id: u64, clock_ms: u64, keys_max: usize) -> Option<LeaseView> {
         let lease = self.leases.get(&id)?;
         Some(LeaseView {
             id,
             ttl_ms: lease.ttl_ms,
             remaining_ms: lease.deadline_ms.saturating_sub(clock_ms),
-            keys: lease.keys.iter().map(Key::to_bytes).collect(),
+            user: self.owner(id).map(|owner| owner.user.to_string()),
+            keys: lease.keys.iter().take(keys_max).map(Key::to_bytes).collect(),
         })
     }
 

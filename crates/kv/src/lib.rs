@@ -38,6 +38,7 @@
 //! | `index`, `version_log` | what `mvcc` is made of: a trie of keys, and all versions in order |
 //! | `cold` | values that are in a file of the owner, and how reads get them |
 //! | `lease`, `session`, [`auth`] | the other tables; `session` also has the idempotency keys |
+//! | [`limits`], `user_totals` | the limits of roles, and what each user holds of a table |
 //! | [`lock_key`] | how the keys of locks are named |
 //! | `site` | the role as primary or standby |
 //! | `origin` | the cluster that a restored one continues |
@@ -62,6 +63,7 @@ mod site;
 mod state_hash;
 mod store;
 pub mod text;
+mod user_totals;
 mod version_log;
 
 pub use auth::{
@@ -84,7 +86,7 @@ pub use mainstay_kv_types::{
     Event, EventKind, KeyRange, LEASE_TTL_MS_MAX, LOCK_RETRY_FORMAT, Origin, RangeEnd,
     RevisionChanges, SettingValues, Settings, TXN_DEPTH_MAX,
     import::{FOLLOW_FORMAT, IMPORT_FORMAT, Import, ImportedLease},
-    lock_key, outcome, query,
+    limits, lock_key, outcome, query,
 };
 pub use mvcc::changes::{Changes, PartlyReadRevision};
 pub use mvcc::stored_changes::{StoredChanges, StoredRevision};
@@ -108,13 +110,14 @@ pub use site::{
     SiteEventKind, SiteLogPosition, SiteRole, Successor, Takeover,
 };
 pub use store::QuotaUsage;
-pub use store::txn::OUTCOME_BYTES_MAX;
+pub use store::txn::{ComparedPart, OUTCOME_BYTES_MAX};
 pub use store::{
-    SETTINGS_FORMAT, Store,
+    ENDED_LEASES_MAX, SETTINGS_FORMAT, Store,
     bulk_delete::PreparedDeletes,
     deferred_drop::DeferredDrop,
     epoch::EPOCH_JUMP,
     history_walk::{HistoryIterator, HistoryIteratorInvalidated, HistoryVersion},
+    limits::{SpaceParts, UserHoldings},
     scrub::{CorruptionLocation, Scrub, ScrubProgress},
     snapshot::{
         SnapshotIterator,
@@ -126,5 +129,6 @@ pub use store::{
         stored_chunk::StoredChunk,
     },
     value_placement::{ValueBatch, ValuePlacement},
+    version_walk::{VersionWalk, WalkedVersion},
 };
 pub use version_log::{ReleasedVersions, value_totals::COLD_LEN_MIN};

@@ -19,6 +19,7 @@ use self::cached_outcome::{CachedOutcome, OutcomeDigest};
 use crate::{
     outcome::{Applied, Refusal},
     state_hash::{HashedRowKind, RowHasher, StateHash},
+    user_totals::UserTotals,
     version_log::version::ROW_OVERHEAD_BYTES,
 };
 
@@ -41,6 +42,8 @@ pub(crate) struct SessionTable {
     sessions: BTreeMap<u64, Arc<Session>>,
     /// Time of the last write and id of every session, ordered.
     by_last_write: BTreeSet<(u64, u64)>,
+    pub(crate) count_by_user: UserTotals,
+    pub(crate) bytes_by_user: UserTotals,
     bytes: u64,
     hash: StateHash,
 }
@@ -102,6 +105,8 @@ impl SessionTable {
         let session = self.sessions.get_mut(&id).filter(|session| session.owner.is_empty())?;
         Arc::make_mut(session).owner = owner.into();
         self.hash += owner_hash(id, owner);
+        self.count_by_user.add(owner, 1);
+        self.bytes_by_user.add(owner, session.logical_bytes());
         Some(())
     }
 
@@ -155,7 +160,9 @@ impl SessionTable {
         self.hash -= session.outcome_hash;
         self.bytes -= session.outcome_bytes;
         session.last_write_ms = clock_ms;
+        let bytes_before = session.outcome_bytes;
         session.forget_below(lowest_awaited);
+        self.bytes_by_user.subtract(&session.owner, bytes_before - session.outcome_bytes);
         session.row_hash = row_hash(id, clock_ms, session.lowest_awaited);
         self.hash += session.row_hash;
         self.hash += session.outcome_hash;
@@ -189,6 +196,7 @@ impl SessionTable {
         session.outcome_bytes += digest.bytes;
         session.outcome_hash += hash;
         self.bytes += digest.bytes;
+        self.bytes_by_user.add(&session.owner, digest.bytes);
         self.hash += hash;
         Some(())
     }
@@ -207,6 +215,8 @@ impl SessionTable {
             self.hash -= session.outcome_hash;
             self.hash -= session.row_hash;
             self.hash -= owner_hash(id, &session.owner);
+            self.count_by_user.subtract(&session.owner, 1);
+            self.bytes_by_user.subtract(&session.owner, session.logical_bytes());
         }
     }
 

@@ -14,14 +14,16 @@ mod dry_run;
 pub(crate) mod epoch;
 pub(crate) mod history_walk;
 mod import;
+pub(crate) mod limits;
 mod reads;
 pub(crate) mod scrub;
 mod site;
 pub(crate) mod snapshot;
 pub(crate) mod txn;
 pub(crate) mod value_placement;
+pub(crate) mod version_walk;
 
-use std::{fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use self::site::seeding::IncomingBaseSnapshot;
 use crate::{
@@ -36,8 +38,10 @@ use crate::{
     session::{SessionTable, idempotency::IdempotencyTable},
     site::Site,
     state_hash::{HashedRowKind, RowHasher, StateHash},
-    store::{import::import_hash, snapshot::SnapshotPin},
-    version_log::version::ROW_OVERHEAD_BYTES,
+    store::{
+        import::import_hash, limits::SpaceParts, snapshot::SnapshotPin,
+        txn::visits::STEPS_PER_VISIT,
+    },
 };
 
 /// The newest format that this version can apply; see [`Settings::format`].
@@ -54,11 +58,11 @@ use crate::{
 /// | 5 | the rules of a pair, and changes of single settings, see [`PAIR_FORMAT`](crate::PAIR_FORMAT) |
 /// | 6 | switchovers that can be taken back, see [`DRAINING_FORMAT`](crate::DRAINING_FORMAT); the leases of waiters, and the size of guarded transactions, see [`LOCK_RETRY_FORMAT`](crate::LOCK_RETRY_FORMAT) |
 /// | 7 | the record of revoked rights, and the owners of leases, see [`REVOCATIONS_FORMAT`](crate::REVOCATIONS_FORMAT) |
-/// | 8 | tokens are signed with keys that the state does not contain, see [`TOKEN_VERIFIERS_FORMAT`](crate::TOKEN_VERIFIERS_FORMAT) |
+/// | 8 | tokens are signed with keys that the state does not contain, see [`TOKEN_VERIFIERS_FORMAT`](crate::TOKEN_VERIFIERS_FORMAT); limits on users, roles and transactions, see [`LIMITS_FORMAT`](crate::limits::LIMITS_FORMAT) |
 pub const SETTINGS_FORMAT: u64 = 8;
 
 /// The most leases that expire with one entry.
-pub(crate) const ENDED_LEASES_MAX: usize = 1_000;
+pub const ENDED_LEASES_MAX: usize = 1_000;
 
 /// How long after its deadline a tick is requested to remove an expired session or idempotency key,
 /// in milliseconds. Both expire on time without it: the tick only frees memory, and one tick
@@ -103,6 +107,11 @@ pub struct Store {
     deletions: BulkDeletes,
     /// The cold values that were loaded for the next entries.
     provided: LoadedValues,
+    /// The keys that each role with a space limit may write; derived from `auth`.
+    limited_ranges: BTreeMap<String, Vec<KeyRange>>,
+    /// The steps in the index that transactions were charged since this store was created or
+    /// restored.
+    visited_steps: u64,
     /// A reused encoding buffer without meaning between entries.
     scratch: Vec<u8>,
 }
@@ -195,11 +204,8 @@ impl Store {
     /// Used space and quota.
     #[must_use]
     pub fn space(&self) -> QuotaUsage {
-        let bytes = self.keyspace.bytes
-            + self.sessions.bytes()
-            + self.idempotency.bytes()
-            + self.auth.bytes()
-            + self.leases.count() * ROW_OVERHEAD_BYTES;
+        let SpaceParts { versions, leases, retries, users } = self.space_parts();
+        let bytes = versions + leases + retries + users;
         let quota_bytes = self.settings.quota_bytes;
         let warning = bytes >= self.settings.warning_bytes();
         QuotaUsage { bytes, quota_bytes, warning, full: bytes >= quota_bytes }
@@ -217,12 +223,12 @@ impl Store {
         self.keyspace.log.count()
     }
 
-    /// The number of versions written and freed since this store was created or restored: a
-    /// deterministic measure of the work of applying.
+    /// The number of versions written, freed and visited since this store was created or restored:
+    /// a deterministic measure of the work of applying.
     #[must_use]
     pub const fn version_work_count(&self) -> u64 {
         let written = self.keyspace.log.next_ordinal();
-        2 * written - self.keyspace.log.count()
+        2 * written - self.keyspace.log.count() + self.visited_steps / STEPS_PER_VISIT
     }
 
     /// The number of leases, including expired ones not yet removed.

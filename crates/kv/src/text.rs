@@ -94,6 +94,19 @@ pub fn auth_change(command: &AuthCommand) -> String {
         AuthCommand::RevokePermission { role: name, range } => {
             format!("revoke the permission of {} for {}", role(name), keys(range))
         }
+        AuthCommand::LimitRole { role: name, limits } => {
+            let limits = limits.iter().map(|(limit, value)| match value {
+                Some(value) => format!("{}={value}", limit.name()),
+                None => format!("{}=off", limit.name()),
+            });
+            format!("limit {} to {}", role(name), list(limits))
+        }
+        AuthCommand::SetProtection(settings) => {
+            let settings = settings
+                .iter()
+                .map(|(key, value)| format!("{key}={}", value.as_deref().unwrap_or("default")));
+            format!("store the protection settings {}", list(settings))
+        }
     }
 }
 

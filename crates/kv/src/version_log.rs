@@ -19,6 +19,7 @@
 //! version is a key's newest, and which versions may be freed, is decided by the callers.
 
 pub(crate) mod chunk;
+pub(crate) mod range_totals;
 pub(crate) mod rank_bitmap;
 pub(crate) mod staged_versions;
 pub(crate) mod value;
@@ -29,6 +30,7 @@ use std::collections::BTreeMap;
 
 use self::{
     chunk::{CHUNK_SPAN, VersionChunk},
+    range_totals::RangeTotals,
     staged_versions::StagedVersions,
     value_totals::ValueTotals,
     version::{Version, VersionLinks, VersionPosition, VersionRef},
@@ -60,6 +62,7 @@ pub(crate) struct VersionLog {
     /// Logical bytes of the retained versions.
     retained_bytes: u64,
     pub(crate) values: ValueTotals,
+    pub(crate) ranges: RangeTotals,
 }
 
 /// A consistent view of the log, which a walk reads while the log changes.
@@ -110,6 +113,9 @@ impl VersionLog {
         for chunk in chunks {
             self.close_chunk();
             self.hash += chunk.hash;
+            if !self.ranges.is_empty() {
+                chunk.from(0).for_each(|(_ordinal, version)| self.ranges.add(version));
+            }
             self.count += chunk.live as u64;
             self.next = chunk.end();
             self.open = chunk;
@@ -131,6 +137,7 @@ impl VersionLog {
         self.count += 1;
         self.next += 1;
         self.values.add(&version.value);
+        self.ranges.add(&version);
         self.open.push(ordinal, version, hash);
         ordinal
     }
@@ -183,6 +190,7 @@ impl VersionLog {
         self.hash -= hash;
         self.count -= 1;
         self.values.remove(&version.value);
+        self.ranges.remove(&version);
         let freed = FreedVersion { bytes: version.logical_bytes(), previous: version.previous };
         // The newest walk has the highest end.
         if self.pins.last().is_some_and(|pin| ordinal < pin.end) {
@@ -226,6 +234,17 @@ impl VersionLog {
             self.from(0).for_each(|(_ordinal, version)| values.add(&version.value));
             self.values = values;
         }
+    }
+
+    /// Keeps the bytes of other ranges from now on; a change reads every version.
+    pub(crate) fn track_ranges(&mut self, mut ranges: RangeTotals) {
+        if self.ranges.has_same_segments(&ranges) {
+            return;
+        }
+        if !ranges.is_empty() {
+            self.from(0).for_each(|(_ordinal, version)| ranges.add(version));
+        }
+        self.ranges = ranges;
     }
 
     /// Begins a walk: every version that exists now stays readable by [`Self::pinned_from`].

@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 
 use mainstay_kv::{
-    Envelope, MissingValues, PreparedDeletes, Store,
+    Envelope, MissingValues, PreparedDeletes, Proposal, Store,
     outcome::{Applied, Outcome},
 };
 use mainstay_storage::LogPosition;
@@ -194,7 +194,17 @@ impl Applier {
                         break;
                     }
                 }
-                authors.note(store.revision(), &source.proposal.principal, source.wall_ms);
+                let source_term =
+                    replicated.as_ref().map_or(command.position.term, |(_, term)| *term);
+                let expiring = store.revisions_before(source, source_term);
+                if expiring > 0 {
+                    authors.note(store.revision(), Proposal::SYSTEM, source.wall_ms);
+                }
+                authors.note(
+                    store.revision() + expiring,
+                    &source.proposal.principal,
+                    source.wall_ms,
+                );
             }
             let (term, sequence_before) = (command.position.term, store.sequence());
             let applied = match command.envelope {

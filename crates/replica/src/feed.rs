@@ -19,7 +19,7 @@ use mainstay_world::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use crate::memory_limit::MemoryLimit;
+use crate::memory_limit::MemoryBudget;
 
 /// Batches that wait for one subscriber at most.
 const QUEUED_BATCHES_MAX: usize = 4_096;
@@ -82,7 +82,7 @@ pub struct ApplyFeed(Mutex<FeedState>);
 
 #[derive(Default)]
 struct FeedState {
-    memory: MemoryLimit,
+    memory: MemoryBudget,
     newest: AppliedBatch,
     subscribers: Vec<FeedSubscriber>,
     /// The changes since the last published batch: all from `collected_from` to before
@@ -115,14 +115,15 @@ impl FeedState {
     }
 
     fn subscribe(&mut self, wants_changes: bool) -> FeedSubscription {
-        let queue = Arc::new(SubscriberQueue { memory: self.memory, ..SubscriberQueue::default() });
+        let queue =
+            Arc::new(SubscriberQueue { memory: self.memory.clone(), ..SubscriberQueue::default() });
         self.subscribers.push(FeedSubscriber { wants_changes, queue: Arc::downgrade(&queue) });
         FeedSubscription { queue, changes_from: self.next_revision }
     }
 }
 
 impl ApplyFeed {
-    pub(crate) fn new(memory: MemoryLimit) -> Self {
+    pub(crate) fn new(memory: MemoryBudget) -> Self {
         Self(Mutex::new(FeedState { memory, ..FeedState::default() }))
     }
 
@@ -248,7 +249,7 @@ impl FeedSubscription {
 #[derive(Debug, Default)]
 struct SubscriberQueue {
     /// Limits the logical bytes of the waiting changes; a single batch may exceed it.
-    memory: MemoryLimit,
+    memory: MemoryBudget,
     waiting: Mutex<QueuedAppliedBatches>,
     filled: Notify,
 }
@@ -267,7 +268,7 @@ impl SubscriberQueue {
         waiting.batches.push_back(batch);
         while waiting.batches.len() > 1
             && (waiting.batches.len() > QUEUED_BATCHES_MAX
-                || waiting.changes_bytes > self.memory.feed_backlog_bytes())
+                || waiting.changes_bytes > self.memory.limit().feed_backlog_bytes())
         {
             let _missed = waiting.take();
         }

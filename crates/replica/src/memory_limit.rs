@@ -4,6 +4,13 @@
 //! requests when their sum nears the limit. Each share has a floor, below which the part would not
 //! work, and a ceiling, above which more gains nothing. `docs/reference/node.md` lists them.
 
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering::Relaxed},
+};
+
+use parking_lot::Mutex;
+
 const MIB: u64 = 1024 * 1024;
 
 /// The bytes that a node may use; by default it has no limit, and each part gets its ceiling.
@@ -64,6 +71,91 @@ impl MemoryLimit {
     }
 }
 
+/// The memory of a running node and its child processes; clones share it.
+#[derive(Debug, Clone, Default)]
+pub struct MemoryBudget(Arc<BudgetState>);
+
+#[derive(Debug, Default)]
+struct BudgetState {
+    /// 0 for none.
+    limit: AtomicU64,
+    children: Mutex<Vec<Arc<Child>>>,
+}
+
+#[derive(Debug)]
+struct Child {
+    reserved_bytes: u64,
+    /// 0 until it has started.
+    process_id: AtomicU64,
+}
+
+/// The memory that is set aside for a child process, until this is dropped.
+#[derive(Debug)]
+pub struct ChildReservation {
+    budget: MemoryBudget,
+    child: Arc<Child>,
+}
+
+impl MemoryBudget {
+    /// The limit now.
+    #[must_use]
+    pub fn limit(&self) -> MemoryLimit {
+        MemoryLimit(Some(self.0.limit.load(Relaxed)).filter(|limit| *limit > 0))
+    }
+
+    /// Changes the limit.
+    pub fn set_limit(&self, limit: MemoryLimit) {
+        self.0.limit.store(limit.0.unwrap_or(0), Relaxed);
+    }
+
+    /// Sets `bytes` aside for a child process, if all children together then have at most
+    /// `spare_bytes`.
+    ///
+    /// # Errors
+    /// The bytes that the other children have.
+    pub fn reserve_for_child(&self, bytes: u64, spare_bytes: u64) -> Result<ChildReservation, u64> {
+        let mut children = self.0.children.lock();
+        let reserved: u64 = children.iter().map(|child| child.reserved_bytes).sum();
+        if reserved + bytes > spare_bytes {
+            return Err(reserved);
+        }
+        let child = Arc::new(Child { reserved_bytes: bytes, process_id: AtomicU64::new(0) });
+        children.push(Arc::clone(&child));
+        Ok(ChildReservation { budget: self.clone(), child })
+    }
+
+    /// The memory that the child processes use now, as far as it counts against the limit. A limit
+    /// below that of the container is the node's alone, and its children have the difference to
+    /// themselves.
+    #[must_use]
+    pub fn child_bytes(&self) -> u64 {
+        let children = self.0.children.lock().clone();
+        if children.is_empty() {
+            return 0;
+        }
+        let used = children.iter().filter_map(|child| {
+            mainstay_world::memory_bytes_used_by(child.process_id.load(Relaxed))
+        });
+        let beyond_limit = mainstay_world::memory_bytes_max()
+            .zip(self.limit().0)
+            .map_or(0, |(all, own)| all.saturating_sub(own));
+        used.sum::<u64>().saturating_sub(beyond_limit)
+    }
+}
+
+impl ChildReservation {
+    /// Names the process, so that what it really uses counts for the node.
+    pub fn started(&self, process_id: Option<u32>) {
+        self.child.process_id.store(process_id.unwrap_or(0).into(), Relaxed);
+    }
+}
+
+impl Drop for ChildReservation {
+    fn drop(&mut self) {
+        self.budget.0.children.lock().retain(|child| !Arc::ptr_eq(child, &self.child));
+    }
+}
+
 fn in_memory(bytes: u64) -> usize {
     usize::try_from(bytes).expect("no ceiling is beyond the address space")
 }
@@ -71,6 +163,15 @@ fn in_memory(bytes: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn child_processes_share_the_spare_memory() {
+        let budget = MemoryBudget::default();
+        let drill = budget.reserve_for_child(700, 1_300).expect("fits");
+        assert_eq!(budget.reserve_for_child(700, 1_300).err(), Some(700));
+        drop(drill);
+        assert!(budget.reserve_for_child(700, 1_300).is_ok());
+    }
 
     #[test]
     fn a_share_follows_the_limit_between_its_floor_and_its_ceiling() {

@@ -25,7 +25,7 @@ use crate::{
     feed::{AppliedBatch, ApplyFeed},
     hash_history::HashHistory,
     histogram::{DurationCounts, DurationHistogram},
-    memory_limit::MemoryLimit,
+    memory_limit::{MemoryBudget, MemoryLimit},
     revision_authors::RevisionAuthors,
     versions::ActiveFormatVersion,
     write_gate::WriteGate,
@@ -61,7 +61,7 @@ struct SharedStoreState {
     applied_term: AtomicU64,
     /// The applied index from which on the store has the data of its cluster.
     has_data_from: OnceLock<u64>,
-    memory: MemoryLimit,
+    memory: MemoryBudget,
     slow_applies: AtomicU64,
     apply_times: DurationHistogram,
     saved_log_bytes: AtomicU64,
@@ -94,7 +94,9 @@ impl SharedStore {
     }
 
     /// The same on a node with this limit, from which its backlogs get their sizes.
-    pub fn with_memory_limit(gate: WriteGate, memory: MemoryLimit) -> Self {
+    pub fn with_memory_limit(gate: WriteGate, limit: MemoryLimit) -> Self {
+        let memory = MemoryBudget::default();
+        memory.set_limit(limit);
         let store = Store::new();
         // An empty store has a revision already, and responses may contain it.
         let position = AppliedPosition { revision: store.revision(), ..AppliedPosition::default() };
@@ -104,8 +106,8 @@ impl SharedStore {
                 store,
                 position,
                 gate,
+                feed: ApplyFeed::new(memory.clone()),
                 memory,
-                feed: ApplyFeed::new(memory),
                 ..SharedStoreState::default()
             }),
         }
@@ -231,9 +233,14 @@ impl SharedStore {
         self.agreement().confirm(index, self.damage()).await
     }
 
-    /// The limit of the node's memory at its start.
+    /// The limit of the node's memory.
     pub fn memory_limit(&self) -> MemoryLimit {
-        self.inner.memory
+        self.inner.memory.limit()
+    }
+
+    /// The memory of the node and its child processes.
+    pub fn memory_budget(&self) -> &MemoryBudget {
+        &self.inner.memory
     }
 
     /// Notes that this node is a member as of the entry `index`. Only the first call counts.

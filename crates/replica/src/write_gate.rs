@@ -408,6 +408,7 @@ pub fn passes_closed_gate(body: &[u8]) -> bool {
                 | SiteCommand::ChangeSettings(_)
                 | SiteCommand::ExtendLease { .. }
                 | SiteCommand::AddTokenVerifier(_)
+                | SiteCommand::ExpireLeasesOf(_)
         ),
         Command::Replicated { .. } | Command::RaiseFormat { .. } => true,
         Command::Configure(_) => proposal.principal == Proposal::SYSTEM,

@@ -80,7 +80,7 @@ async fn measure(
 }
 
 fn context(identity: Identity, host: u32) -> RequestContext {
-    let client = (((127 << 24) + host).to_be_bytes(), 1).into();
+    let client: std::net::SocketAddr = (((127 << 24) + host).to_be_bytes(), 1).into();
     RequestContext::new(identity, client, Instant::now() + TIMEOUT, Priority::Read)
 }
 

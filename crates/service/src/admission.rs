@@ -1,8 +1,8 @@
 //! Decides whether a request runs now, waits, or is refused.
 //!
 //! ```text
-//! built-in limits ──> memory ──> rates ──> fair queue ──> runs
-//!        └──────────────── urgent ──────────────────────────^
+//! built-in limits ──> memory ──> connections ──> rates ──> fair queue ──> runs
+//!        └──────────────── urgent ──────────────────────────────────────────^
 //! ```
 //!
 //! Delaying a request is preferred to refusing it. A refusal costs a node nearly as much as an
@@ -10,16 +10,17 @@
 //! its client down. No request waits for more than half of the time to its deadline, so one that
 //! starts can finish.
 //!
-//! By default no slot stays free while a request waits: one client may take all of them, and
-//! slots that become free go to the waiting clients in turn.
+//! By default one client may take all slots for writes and nine tenths of those for reads. Slots
+//! that become free go to the waiting clients in turn.
 //!
 //! Reads and writes have separate queues, so writes that wait for a disk do not hold up reads. All
 //! decisions are made under one lock, which is never held across a wait.
 
+pub(crate) mod layers;
 pub(crate) mod limits;
 mod memory;
 pub(crate) mod protection;
-mod rates;
+pub(crate) mod rates;
 pub(crate) mod request;
 pub(crate) mod stats;
 #[cfg(test)]
@@ -28,6 +29,7 @@ mod tests;
 use std::{num::NonZeroU32, sync::Arc, time::Duration};
 
 use bytesize::ByteSize;
+use mainstay_replica::memory_limit::MemoryLimit;
 use mainstay_resilience::{
     AdaptiveLimit, FairQueue, Priority as BucketPriority, TokenBucket, fair_queue::Ticket,
     rollout::Action,
@@ -40,13 +42,17 @@ use self::{
     limits::{InFlightCounters, InFlightPermits},
     memory::MemoryGauge,
     protection::{Protection, ProtectionMechanism},
-    rates::{RateLimiter, Throttled},
+    rates::RateLimiter,
     request::RequestCost,
     stats::{AdmissionLoad, QueueLoad},
 };
 use crate::{
+    accounts::Account,
     auth::authorizer::Caller,
-    error::{ServiceError, limit::Limit},
+    error::{
+        ServiceError,
+        limit::{Limit, Throttled},
+    },
 };
 
 pub(crate) use self::{memory::MemorySample, request::AdmissionRequest};
@@ -106,6 +112,7 @@ pub struct AdmissionPermit<'a> {
     in_flight: Option<InFlightPermits<'a>>,
     /// The authorized caller; `None` for a read that is denied unless newer permissions allow it.
     pub(crate) caller: Option<Caller>,
+    pub(crate) account: Arc<Account>,
     /// Whether it takes the urgent lane.
     pub(crate) is_urgent: bool,
     /// Whether the rollout lets it fall back to a stale read.
@@ -147,12 +154,17 @@ impl AdmissionController {
         admission
     }
 
-    /// A permit for `request` that holds nothing yet. It is filled in place, which is faster than
+    /// A permit that holds nothing yet. It is filled in place, which is faster than
     /// moving it from step to step.
-    pub(crate) const fn permit(&self, request: &AdmissionRequest<'_>) -> AdmissionPermit<'_> {
+    pub(crate) const fn permit(
+        &self,
+        cost: RequestCost,
+        account: Arc<Account>,
+    ) -> AdmissionPermit<'_> {
         AdmissionPermit {
             admission: self,
-            cost: request.cost,
+            cost,
+            account,
             ticket: None,
             in_flight: None,
             caller: None,
@@ -178,7 +190,7 @@ impl AdmissionController {
     /// Admits a request of [`RequestCost::Local`] that cannot wait. It uses a reserved token early,
     /// or a client that is being slowed down to its rate could never start a watch.
     pub(crate) fn admit_now(&self, request: &AdmissionRequest<'_>) -> Result<(), ServiceError> {
-        match self.decide(request, &mut self.permit(request))? {
+        match self.decide(request, &mut self.permit(request.cost, Arc::clone(request.account)))? {
             Some(AdmissionWait::Token(throttled)) if !throttled.is_reserved => {
                 Err(self.refuse(throttled))
             }
@@ -199,8 +211,9 @@ impl AdmissionController {
         permit.may_fall_back =
             request.context.stale_if_error.is_some() && is_on(ProtectionMechanism::Fallback);
         permit.in_flight = Some(self.in_flight.take(request.cost, permit.is_urgent)?);
-        if !request.is_urgent() {
+        if !request.is_urgent() && !request.context.is_continuation {
             self.check_memory(&state, request)?;
+            self.check_connection(request)?;
             if let Some(throttled) = self.charge(&mut state, request) {
                 return Ok(Some(AdmissionWait::Token(throttled)));
             }
@@ -235,6 +248,18 @@ impl AdmissionController {
         Ok(())
     }
 
+    /// Refuses a request whose connection is beyond its client's share.
+    fn check_connection(&self, request: &AdmissionRequest<'_>) -> Result<(), ServiceError> {
+        let Some(connection) = &request.context.connection else { return Ok(()) };
+        let Some((own, share)) = connection.excess() else { return Ok(()) };
+        connection.note_refusal();
+        let usage = format!(
+            "it has {own} and may have {share}; use those, close some, or raise the node's limit \
+             of open files (ulimit -n)"
+        );
+        Err(self.in_flight.stats.refuse_for(Limit::Connections, Some(usage.into()), RETRY_LATER))
+    }
+
     /// The memory in use. The bytes of running requests are added to the last measurement, because
     /// a burst can arrive before the next one.
     fn memory_bytes(&self, state: &AdmissionState) -> u64 {
@@ -244,13 +269,15 @@ impl AdmissionController {
             .saturating_add(self.in_flight.bytes_in_use() as u64)
     }
 
+    /// Charges a request to the rates of its roles and of this node.
     fn charge(
         &self,
         state: &mut AdmissionState,
         request: &AdmissionRequest<'_>,
     ) -> Option<Throttled> {
-        let action = state.action(ProtectionMechanism::Rates, request);
-        let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip)?;
+        if state.rates.is_none() && !request.is_limited {
+            return None;
+        }
         let now = Instant::now();
         // Local requests ignore the deadline: for a watch on an old stream it has long passed.
         let wait_max = match request.cost {
@@ -259,12 +286,21 @@ impl AdmissionController {
                 THROTTLE_MAX.min(request.context.wait_max(now))
             }
         };
-        let throttled = rates.charge(request, now.since(self.started), wait_max)?;
-        if action == Action::Observe {
-            self.in_flight.stats.observe(throttled.limit);
-            return None;
+        let frees_space = matches!(request.cost, RequestCost::Write { grows: false, .. });
+        let of_roles = request
+            .is_limited
+            .then(|| request.account.charge_teams(frees_space, wait_max))
+            .flatten();
+        let action = state.action(ProtectionMechanism::Rates, request);
+        let is_refused = of_roles.as_ref().is_some_and(|throttled| !throttled.is_reserved);
+        let rates = state.rates.as_mut().filter(|_rates| action != Action::Skip && !is_refused);
+        match rates.and_then(|rates| rates.charge(request, now.since(self.started), wait_max)) {
+            Some(throttled) if action == Action::Observe => {
+                self.in_flight.stats.observe(throttled.limit);
+                of_roles
+            }
+            of_node => Throttled::worse(of_roles, of_node),
         }
-        Some(throttled)
     }
 
     fn join_queue(
@@ -273,7 +309,7 @@ impl AdmissionController {
         request: &AdmissionRequest<'_>,
         permit: &mut AdmissionPermit<'_>,
     ) -> Result<Option<AdmissionWait>, ServiceError> {
-        let AdmissionRequest { client, cost, .. } = *request;
+        let (client, cost) = (request.account.key, request.cost);
         let action = state.action(ProtectionMechanism::Fairness, request);
         if !permit.is_urgent && cost != RequestCost::Local && action != Action::Skip {
             let queue = state.queue(cost);
@@ -350,23 +386,36 @@ impl AdmissionController {
 
     /// Puts checked settings in force. Requests that run or wait keep their slots.
     pub(crate) fn set_protection(&self, protection: Protection) {
-        let memory_bytes_max = protection.memory_limit().0;
+        let memory_limit = protection.memory_limit();
         let mut state = self.state.lock();
-        self.in_flight.set_memory_limit(
-            memory_bytes_max.filter(|_| protection.is_on(ProtectionMechanism::Memory)),
-        );
+
         if protection.rates != state.protection.rates {
             state.rates = RateLimiter::new(&protection.rates);
         }
         if protection.concurrency != state.protection.concurrency {
             state.write_slots = AdaptiveLimit::new(protection.concurrency, QUEUE_DELAY_TARGET);
         }
-        (state.protection, state.memory_bytes_max) = (protection, memory_bytes_max);
+        state.protection = protection;
+        self.set_memory_limit(&mut state, memory_limit);
         state.resize();
     }
 
-    pub(crate) fn protection(&self) -> Protection {
-        self.state.lock().protection.clone()
+    /// Reads the memory limit again, because that of a container can change while the node runs.
+    pub(crate) fn follow_memory_limit(&self) -> MemoryLimit {
+        let setting = self.state.lock().protection.memory_bytes;
+        let limit = MemoryLimit(setting.or_else(world::memory_bytes_max));
+        let mut state = self.state.lock();
+        if state.protection.memory_bytes == setting {
+            self.set_memory_limit(&mut state, limit);
+        }
+        limit
+    }
+
+    fn set_memory_limit(&self, state: &mut AdmissionState, MemoryLimit(limit): MemoryLimit) {
+        state.memory_bytes_max = limit;
+        self.in_flight.set_memory_limit(
+            limit.filter(|_| state.protection.is_on(ProtectionMechanism::Memory)),
+        );
     }
 
     /// Records the periodic measurements: the memory of the process, and the delay of proposals.
@@ -430,7 +479,7 @@ impl AdmissionController {
 
 impl AdmissionState {
     fn action(&self, mechanism: ProtectionMechanism, request: &AdmissionRequest<'_>) -> Action {
-        self.protection.action(mechanism, request.context.listener, request.client)
+        self.protection.action(mechanism, request.context.listener, request.account.key)
     }
 
     const fn queue(&mut self, cost: RequestCost) -> &mut Queue {
@@ -442,7 +491,9 @@ impl AdmissionState {
 
     fn resize(&mut self) {
         let share = self.protection.share();
-        self.reads.resize(self.protection.concurrency, share);
+        // A read may wait for its client to receive other responses, and keeps its slot meanwhile.
+        let concurrency = self.protection.concurrency;
+        self.reads.resize(concurrency, share.min(concurrency - concurrency / 10));
         self.writes.resize(self.write_slots.limit(), share);
         self.start_waiting();
     }
@@ -457,6 +508,13 @@ impl AdmissionState {
 
 impl Drop for AdmissionPermit<'_> {
     fn drop(&mut self) {
+        self.leave_queue();
+    }
+}
+
+impl AdmissionPermit<'_> {
+    /// Frees the slots of a request that waits in a queue of its own from now on.
+    pub(crate) fn leave_queue(&mut self) {
         if let Some(ticket) = self.ticket.take() {
             let mut state = self.admission.state.lock();
             state.queue(self.cost).leave(ticket);

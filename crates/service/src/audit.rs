@@ -1,7 +1,8 @@
 //! The audit log: who did what, and with which outcome.
 //!
 //! The message of a line is the outcome: `allowed` only for a request that was carried out, else
-//! `refused`, `dry run` or `outcome unknown`.
+//! `condition failed`, `repeated`, `refused`, `dry run` or `outcome unknown`. The line of a write
+//! has its revision, and says how many keys it has written and deleted.
 //!
 //! The lines are `tracing` events with the target [`AUDIT_TARGET`], which the program writes to a
 //! separate destination. Administration, logins and refusals have the level `info`, and writes the
@@ -12,10 +13,13 @@ pub(crate) mod refusals;
 
 use std::fmt;
 
-use mainstay_kv::{Command, Import, KeyRange, Operation, RangeEnd, SiteCommand, Txn, text};
-use tracing::{debug, info};
+use mainstay_kv::{
+    Command, Import, KeyRange, Operation, OperationOutcome, Outcome, RangeEnd, SiteCommand, Txn,
+    TxnOutcome, text,
+};
+use tracing::{Level, debug, enabled, info};
 
-use crate::context::RequestContext;
+use crate::{auth::rules::Access, context::RequestContext, response::WriteResult};
 
 /// The target of the events of the audit log.
 pub const AUDIT_TARGET: &str = "mainstay_audit";
@@ -28,22 +32,112 @@ pub(crate) fn allowed(
     operation: &'static str,
     user: impl Fn() -> String,
     context: &RequestContext,
-    command: Option<&Command>,
+    write: Option<(&Command, &WriteResult<Outcome>)>,
 ) {
     let RequestContext { client, trace_id, .. } = context;
-    let subject = || command.map(subject).unwrap_or_default();
     let trace_id = TraceId(trace_id);
-    let outcome = if context.dry_run && command.is_some() { "dry run" } else { "allowed" };
-    if command.is_some_and(is_write) {
+    let Some((command, result)) = write else {
+        return info!(
+            target: AUDIT_TARGET,
+            operation, user = user(), %client, %trace_id, subject = "", "allowed"
+        );
+    };
+    if is_write(command) && !enabled!(target: AUDIT_TARGET, Level::DEBUG) {
+        return;
+    }
+    let Effect { subject, written, deleted } = Effect::of(command, &result.outcome);
+    let has_failed =
+        matches!(&result.outcome, Outcome::Txn(outcome) if has_failed(command, outcome));
+    let outcome = match (context.dry_run, result.repeated) {
+        (true, _) => "dry run",
+        (false, true) => "repeated",
+        (false, false) if has_failed && written + deleted == 0 => "condition failed",
+        (false, false) => "allowed",
+    };
+    let (subject, revision) = (bounded(&subject, TEXT_BYTES_MAX), result.revision);
+    if is_write(command) {
         debug!(
             target: AUDIT_TARGET,
-            operation, user = user(), %client, %trace_id, subject = subject(), "{outcome}"
+            operation, user = user(), %client, %trace_id, subject, revision, written, deleted,
+            "{outcome}"
         );
     } else {
         info!(
             target: AUDIT_TARGET,
-            operation, user = user(), %client, %trace_id, subject = subject(), "{outcome}"
+            operation, user = user(), %client, %trace_id, subject, revision, "{outcome}"
         );
+    }
+}
+
+/// What a write has changed.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Effect {
+    subject: String,
+    /// The numbers of keys.
+    written: u64,
+    deleted: u64,
+}
+
+impl Effect {
+    fn of(command: &Command, outcome: &Outcome) -> Self {
+        let mut effect = Self { subject: subject(command), ..Self::default() };
+        match (command, outcome) {
+            (Command::Txn(txn), Outcome::Txn(outcome)) => {
+                effect.add(txn, outcome);
+                if let Some(key) =
+                    Access::Txn(txn).first_key().filter(|_key| effect.subject.is_empty())
+                {
+                    effect.subject = key.escape_ascii().to_string();
+                }
+            }
+            (_, Outcome::Put(_)) => effect.written = 1,
+            (_, Outcome::Deleted(outcome)) => effect.deleted = outcome.deleted,
+            (Command::LeaseRevoke { .. }, Outcome::LeaseRevoked { deleted }) => {
+                effect.deleted = *deleted
+            }
+            (_, Outcome::LeaseGranted { id, .. }) => effect.subject = format!("lease {id}"),
+            _ => {}
+        }
+        effect
+    }
+
+    /// Adds what the branch that ran has changed.
+    fn add(&mut self, txn: &Txn, outcome: &TxnOutcome) {
+        let branch = if outcome.succeeded { &txn.success } else { &txn.failure };
+        for (operation, outcome) in branch.iter().zip(&outcome.operations) {
+            let keys = match (operation, outcome) {
+                (Operation::Put(put), _) => {
+                    self.written += 1;
+                    put.key.escape_ascii().to_string()
+                }
+                (Operation::Delete(delete), OperationOutcome::Deleted(outcome))
+                    if outcome.deleted > 0 =>
+                {
+                    self.deleted += outcome.deleted;
+                    range_text(&delete.range)
+                }
+                (Operation::Txn(nested), OperationOutcome::Txn(outcome)) => {
+                    self.add(nested, outcome);
+                    continue;
+                }
+                _ => continue,
+            };
+            if self.subject.len() <= TEXT_BYTES_MAX {
+                self.subject += if self.subject.is_empty() { "" } else { " " };
+                self.subject += &keys;
+            }
+        }
+    }
+}
+
+/// Whether a condition of a transaction has failed, or its guard has found the lock lost.
+fn has_failed(command: &Command, outcome: &TxnOutcome) -> bool {
+    match (command, &outcome.operations[..]) {
+        (Command::Txn(txn), [OperationOutcome::Txn(guarded)]) if txn.is_guard() => {
+            !guarded.succeeded
+        }
+        (Command::Txn(txn), _) if txn.is_guard() => true,
+        _ => !outcome.succeeded,
     }
 }
 
@@ -94,11 +188,7 @@ pub(crate) fn subject(command: &Command) -> String {
     let subject = match command {
         Command::Put(put) => put.key.escape_ascii().to_string(),
         Command::Delete(delete) => range_text(&delete.range),
-        Command::Txn(txn) => {
-            let mut keys = Vec::new();
-            add_written(txn, &mut keys);
-            keys.join(" ")
-        }
+
         Command::Compact { revision } => format!("revision {revision}"),
         Command::LeaseGrant { id, .. } | Command::LeaseRevoke { id } => format!("lease {id}"),
         Command::Auth(command) => text::auth_change(command),
@@ -106,6 +196,9 @@ pub(crate) fn subject(command: &Command) -> String {
         Command::Site(command) => match &**command {
             SiteCommand::ChangeSettings(values) => text::settings(values),
             SiteCommand::ExtendLease { id, .. } => format!("lease {id}"),
+            SiteCommand::ExpireLeasesOf(user) => {
+                format!("the leases of the user {}", text::quoted(user.as_bytes()))
+            }
             _ => String::new(),
         },
         Command::Import(step) => import_text(step),
@@ -123,18 +216,6 @@ fn import_text(step: &Import) -> String {
         }
         Import::Pairs { pairs, .. } => format!("write {} keys", pairs.len()),
         Import::End { revision, .. } => format!("end, at revision {revision}"),
-    }
-}
-
-/// Adds the keys that a transaction may write.
-fn add_written(txn: &Txn, keys: &mut Vec<String>) {
-    for operation in txn.success.iter().chain(&txn.failure) {
-        match operation {
-            Operation::Range(_) => {}
-            Operation::Put(put) => keys.push(put.key.escape_ascii().to_string()),
-            Operation::Delete(delete) => keys.push(range_text(&delete.range)),
-            Operation::Txn(nested) => add_written(nested, keys),
-        }
     }
 }
 
@@ -182,7 +263,13 @@ mod tests {
             failure: vec![Operation::Txn(nested)],
         };
         assert_eq!(subject(&Command::Put(put)), "a\\n");
-        assert_eq!(subject(&Command::Txn(txn)), "a\\n [b/, b0)");
+        let deleted =
+            OperationOutcome::Deleted(mainstay_kv::DeleteOutcome { deleted: 3, previous: vec![] });
+        let nested =
+            OperationOutcome::Txn(TxnOutcome { succeeded: true, operations: vec![deleted] });
+        let failed = Outcome::Txn(TxnOutcome { succeeded: false, operations: vec![nested] });
+        let effect = Effect { subject: "[b/, b0)".to_owned(), written: 0, deleted: 3 };
+        assert_eq!(Effect::of(&Command::Txn(txn), &failed), effect, "only the branch that ran");
         let password = Some(Secret::new(key("hidden")));
         let add = Command::Auth(AuthCommand::AddUser { name: "ann".to_owned(), password });
         assert_eq!(subject(&add), "add the user 'ann'");

@@ -8,7 +8,10 @@ use mainstay_kv::{Origin, auth::Secret};
 use mainstay_world::Instant;
 use serde::Serialize;
 
-use crate::request_id::RequestId;
+use crate::{
+    accounts::connection::{Connection, Remote},
+    request_id::RequestId,
+};
 
 /// The context of one request, created before the request is dispatched and passed down to the
 /// store.
@@ -20,6 +23,8 @@ pub struct RequestContext {
     pub identity: Identity,
     /// The remote address of the client's connection.
     pub client: SocketAddr,
+    /// That connection, if it is counted.
+    pub connection: Option<Arc<Connection>>,
     /// When the client stops waiting.
     pub deadline: Instant,
     /// The order in which requests should be served under overload.
@@ -37,20 +42,24 @@ pub struct RequestContext {
     pub stale_if_error: Option<Duration>,
     /// Whether a change is only checked, and not made.
     pub dry_run: bool,
+    /// Whether this reads the next part of a response whose request was admitted already.
+    pub is_continuation: bool,
 }
 
 impl RequestContext {
     /// A request to the native API without trace, idempotency or fallback.
     #[must_use]
-    pub const fn new(
+    pub fn new(
         identity: Identity,
-        client: SocketAddr,
+        client: impl Into<Remote>,
         deadline: Instant,
         priority: Priority,
     ) -> Self {
+        let Remote { address: client, connection } = client.into();
         Self {
             identity,
             client,
+            connection,
             deadline,
             priority,
             trace_id: [0; 16],
@@ -59,6 +68,7 @@ impl RequestContext {
             listener: ClientApi::Native,
             stale_if_error: None,
             dry_run: false,
+            is_continuation: false,
         }
     }
 
@@ -207,7 +217,7 @@ mod tests {
     use super::*;
 
     fn trace(traceparent: &[u8]) -> ([u8; 16], Option<[u8; 8]>) {
-        let client = ([127, 0, 0, 1], 1).into();
+        let client: SocketAddr = ([127, 0, 0, 1], 1).into();
         let mut context =
             RequestContext::new(Identity::Anonymous, client, Instant::now(), Priority::Write);
         context.join_trace(traceparent);

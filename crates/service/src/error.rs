@@ -31,14 +31,18 @@ pub enum ServiceError {
     Query(#[from] QueryError),
     /// A limit of this node is reached.
     #[error(
-        "{}; nothing was done: retry after {} ms",
-        limit.explain(of.as_deref()), retry_after.as_millis()
+        "{}; nothing was done{}: retry after {} ms",
+        limit.explain(of.as_deref()),
+        client.as_ref().map_or_else(String::new, |client| format!(" for {client}")),
+        retry_after.as_millis()
     )]
     Overloaded {
         /// The limit.
         limit: Limit,
-        /// The user or prefix, if it has a limit of its own; for watches and the store, their memory.
+        /// The user or prefix, if it has a limit of its own; otherwise how much is used.
         of: Option<Arc<str>>,
+        /// The user and the address of the request.
+        client: Option<Arc<str>>,
         /// The time after which to retry.
         retry_after: Duration,
     },
@@ -158,6 +162,21 @@ impl ServiceError {
         }
     }
 
+    /// Whether a limit or a missing permission has stopped the request.
+    pub(crate) const fn is_stopped(&self) -> bool {
+        matches!(
+            self,
+            Self::Denied(_)
+                | Self::Overloaded { .. }
+                | Self::Refused(
+                    Refusal::LimitReached(_)
+                        | Refusal::TooManyVisits { .. }
+                        | Refusal::IdempotencyTableFull { .. }
+                        | Refusal::SpaceExceeded { .. }
+                )
+        )
+    }
+
     /// Whether the permissions have changed since the request was checked.
     pub(crate) const fn is_outdated(&self) -> bool {
         matches!(self, Self::Refused(Refusal::Auth(AuthRefusal::RevisionChanged)))
@@ -184,7 +203,7 @@ impl From<ReadIndexError> for ServiceError {
         match error {
             ReadIndexError::RequestRejection(rejection) => Self::RequestRejection(rejection),
             ReadIndexError::Overloaded { retry_after } => {
-                Self::Overloaded { limit: Limit::Reads, of: None, retry_after }
+                Self::Overloaded { limit: Limit::Reads, of: None, client: None, retry_after }
             }
             ReadIndexError::Timeout => Self::ReadTimeout,
         }

@@ -9,6 +9,7 @@
 //! | `operations` | the methods of [`Service`], by subject: keys, leases, locks, watches, users, administration |
 //! | `pipeline` | the steps that every read and write passes, and the commands that clients can write |
 //! | `auth` | passwords, tokens, and the permissions that each [`Access`] needs |
+//! | `accounts` | what each client sends and holds, its share of that, and the rates of its roles |
 //! | `admission` | in-flight limits, memory, rates and fair queues ([`Protection`]) |
 //! | `store_reader` | reads ranges, cold values and the history without holding the store's lock for long |
 //! | `watch` | one hub that dispatches changes to every [`Watch`] and [`WatchSet`] |
@@ -28,6 +29,7 @@
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "a test is no node"))]
 
+mod accounts;
 mod admission;
 mod audit;
 mod auth;
@@ -45,6 +47,11 @@ mod tests;
 mod units;
 mod watch;
 
+pub use accounts::{
+    Holding,
+    activity::ClientLoad,
+    connection::{COUNTED_RESPONSE_BYTES_MIN, Connection, Remote},
+};
 pub use admission::{
     AdmissionPermit, FIXED_MEMORY_PERCENT,
     limits::InFlightLimits,
@@ -72,7 +79,11 @@ pub use operations::locks::{
     stats::LockStats,
 };
 pub use operations::{
-    Service, admin::AuditEntry, authorized::Authorized, large_txn::ChunkedTxnResult,
+    Service,
+    admin::AuditEntry,
+    authorized::Authorized,
+    large_txn::ChunkedTxnResult,
+    usage::{ChangeSummary, PrefixSpace, SpaceReport},
 };
 pub use request_id::RequestId;
 pub use response::{
@@ -93,3 +104,4 @@ pub use watch::{
 
 /// The smallest quota, from whatever source: it has room for one transaction of the largest size.
 pub const QUOTA_BYTES_MIN: u64 = 16 * 1024 * 1024;
+pub use store_reader::txn_plan::may_need_parts;

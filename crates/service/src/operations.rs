@@ -10,6 +10,7 @@ mod leases;
 pub(crate) mod locks;
 mod retries;
 mod status;
+pub(crate) mod usage;
 mod users;
 mod watches;
 

@@ -3,13 +3,15 @@
 //! Entries cannot be applied while the store is read. So a large range is read in slices, all at
 //! the revision of the first slice, and other tasks run in between. If that revision is compacted
 //! meanwhile, a read of the present revision starts again, and a read of an old one fails as
-//! compacted. The keys beyond a limit are counted in slices, too. `sorted` has the reads in
-//! another order than that of the keys, `range_parts` and `txn_plan` those of responses that are
+//! compacted. The keys beyond a limit are counted in slices, too. `txn` has the transactions
+//! that only read, `sorted` the reads in another order than that of the keys,
+//! `range_parts` and `txn_plan` those of responses that are
 //! encoded while they are sent.
 
 pub(crate) mod history;
 pub(crate) mod range_parts;
 mod sorted;
+pub(crate) mod txn;
 pub(crate) mod txn_plan;
 pub(crate) mod values;
 
@@ -19,12 +21,16 @@ use mainstay_world::Instant;
 
 use self::values::{complete, pair_bytes, pairs_bytes, read_with_values};
 use crate::{
+    accounts::Account,
     admission::limits::{InFlightCounters, ResponseReservation},
     error::ServiceError,
 };
 
 /// The keys in one slice.
 pub(crate) const SLICE_KEYS: u64 = 4_096;
+
+/// A request that visits at most this many keys runs without waiting for a turn.
+pub(crate) const FEW_VISITS: u16 = 256;
 
 /// The keys in one slice that is only counted.
 const COUNT_STEPS: usize = 8_192;
@@ -59,6 +65,7 @@ pub struct PageBounds {
 pub(crate) struct RangeRead<'a> {
     pub(crate) query: &'a RangeQuery,
     pub(crate) in_flight: &'a InFlightCounters,
+    pub(crate) account: &'a Account,
     /// The read fails after this time.
     pub(crate) deadline: Instant,
     /// The limits of a page; `None` to return everything that the query selects.
@@ -71,6 +78,9 @@ impl RangeRead<'_> {
         &self,
         reader: &impl StoreReader,
     ) -> Result<(RangeOutcome, u64), ServiceError> {
+        if self.query.range.end != RangeEnd::Single {
+            Box::pin(self.wait_for_first_slice(reader)).await?;
+        }
         let mut restarts = 0;
         loop {
             let mut reservation = self.in_flight.reserve_response();
@@ -189,10 +199,21 @@ impl RangeRead<'_> {
         }
     }
 
+    /// Lets other tasks run before the first slice, unless the range is small.
+    pub(crate) async fn wait_for_first_slice(
+        &self,
+        reader: &impl StoreReader,
+    ) -> Result<(), ServiceError> {
+        if !reader.read(|store| store.has_more_than(&self.query.range, FEW_VISITS.into())) {
+            return Ok(());
+        }
+        self.in_flight.take_turn(self.account, FEW_VISITS.into()).await;
+        if Instant::now() >= self.deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
+    }
+
     /// Lets other tasks run between two slices.
     pub(crate) async fn yield_between_slices(&self) -> Result<(), ServiceError> {
-        let _turn = self.in_flight.slices.acquire().await;
-        tokio::task::yield_now().await;
+        self.in_flight.take_turn(self.account, SLICE_KEYS).await;
         if Instant::now() >= self.deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
     }
 
@@ -231,6 +252,11 @@ mod tests {
         store
     }
 
+    /// A large read that is polled first has read one slice when this returns.
+    async fn after_first_slice() {
+        tokio::task::yield_now().await;
+    }
+
     /// The response as the store gives it at once.
     fn naive(store: &TestStore, query: &RangeQuery) -> RangeOutcome {
         store.read(|store| store.range(query)).expect("can be read")
@@ -248,7 +274,13 @@ mod tests {
     ) -> Result<RangeOutcome, ServiceError> {
         let in_flight = InFlightCounters::new(limits);
         let deadline = Instant::now() + std::time::Duration::from_secs(60);
-        let read = RangeRead { query, in_flight: &in_flight, deadline, page };
+        let read = RangeRead {
+            query,
+            in_flight: &in_flight,
+            account: &Account::unlisted(),
+            deadline,
+            page,
+        };
         read.run(store).await.map(|(result, _revision)| result)
     }
 
@@ -283,7 +315,8 @@ mod tests {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 10);
         let query = RangeQuery::new(KeyRange::all());
         let before = naive(&store, &query);
-        let (result, ()) = tokio::join!(sliced(&store, &query), async {
+        let (result, ()) = tokio::join!(biased; sliced(&store, &query), async {
+            after_first_slice().await;
             store.delete("k000001");
             store.put("k999999", "late");
         });
@@ -295,11 +328,12 @@ mod tests {
         let store = filled(usize::try_from(SLICE_KEYS).expect("fits") + 10);
         let revision = store.read(Store::revision);
         let compact = async {
+            after_first_slice().await;
             store.put("k999999", "late");
             store.compact(revision + 1);
         };
         let query = RangeQuery::new(KeyRange::all());
-        let (result, ()) = tokio::join!(sliced(&store, &query), compact);
+        let (result, ()) = tokio::join!(biased; sliced(&store, &query), compact);
         assert_eq!(result, Ok(naive(&store, &query)));
         let past = RangeQuery { revision, ..query };
         let result = sliced(&store, &past).await;
@@ -318,7 +352,8 @@ mod tests {
             let middle = KeyRange { start: Bytes::from("k012000"), end: RangeEnd::Unbounded };
             let query = RangeQuery { range: middle, ..query };
             let before = naive(&store, &query);
-            let (result, ()) = tokio::join!(sliced(&store, &query), async {
+            let (result, ()) = tokio::join!(biased; sliced(&store, &query), async {
+            after_first_slice().await;
                 store.delete("k020000");
             });
             assert_eq!(result, Ok(before));
@@ -375,7 +410,13 @@ mod tests {
         let query = RangeQuery::new(KeyRange::all());
         let in_flight = InFlightCounters::new(InFlightLimits::default());
         let deadline = Instant::now();
-        let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
+        let read = RangeRead {
+            query: &query,
+            in_flight: &in_flight,
+            account: &Account::unlisted(),
+            deadline,
+            page: None,
+        };
         assert_eq!(read.run(&store).await, Err(ServiceError::ReadTimeout));
     }
 }

@@ -69,8 +69,8 @@ pub use object_store::file_system::FileSystemObjectStore;
 pub use object_store::memory::MemoryObjectStore;
 pub use object_store::{OBJECT_PAGE_MAX, ObjectError, ObjectErrorKind, ObjectStore};
 pub use process_limits::{
-    address_space_max, lower_priority, memory_bytes_max, memory_bytes_used, open_value_files_max,
-    raise_open_files_limit,
+    address_space_max, lower_priority, memory_bytes_max, memory_bytes_used, memory_bytes_used_by,
+    open_value_files_max, raise_open_files_limit,
 };
 pub use retry::retry;
 pub use rng::Rng;

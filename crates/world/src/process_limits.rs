@@ -117,6 +117,13 @@ pub fn memory_bytes_used() -> Option<u64> {
     Some(anonymous_pages(str::from_utf8(&text[..len]).ok()?)? * page_size() as u64)
 }
 
+/// The same for another process; `None` if it has ended.
+#[must_use]
+pub fn memory_bytes_used_by(process_id: u64) -> Option<u64> {
+    let statm = fs::read_to_string(format!("/proc/{process_id}/statm")).ok()?;
+    Some(anonymous_pages(&statm)? * page_size() as u64)
+}
+
 /// The resident pages that no file backs, from the text of `/proc/self/statm`.
 fn anonymous_pages(statm: &str) -> Option<u64> {
     let mut fields = statm.split_whitespace().skip(1).map(str::parse::<u64>);

@@ -18,7 +18,7 @@ use mainstay_tests::{
 };
 
 use self::reader::start_cluster;
-use crate::PROGRAM;
+use crate::{PROGRAM, cluster::security::users::enable_for_root_and_ann};
 
 const HTTP_API: &str = include_str!("../../../docs/reference/http-api.md");
 const CURL_GUIDE: &str = include_str!("../../../docs/guides/curl.md");
@@ -54,11 +54,16 @@ async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn the_guide_to_overload_sets_a_limit_on_every_node() {
+async fn the_guide_to_sharing_names_a_team_and_limits_it() {
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
-    runner.follow(&RunbookPage::read("../guides/protection.md")).await;
-    let settings = runner.client("n3").request("GET", "/v1/protection").response().await.text();
-    assert!(settings.contains("2000") && settings.contains("apiserver"), "{settings}");
+    enable_for_root_and_ann(&runner.client("n1")).await;
+    let login = RunbookPage::parse("the login", "```sh\nexport MAINSTAY_USER=root:top\n```");
+    runner.follow(&login).await;
+    runner.keep_exports();
+    runner.succeeds("mainstay --user ann:secret put app/state/1 v").await;
+    runner.follow(&RunbookPage::read("../guides/sharing.md")).await;
+    let settings = runner.succeeds("mainstay protection --node n3").await;
+    assert!(settings.contains("client_rate\t2000\tn3\tyes"), "{settings}");
 }
 
 #[tokio::test]

@@ -66,7 +66,8 @@ impl Fixture {
     async fn reset(&mut self) {
         let settings = r#"{"read_only": false, "quota_warning_percent": 80}"#;
         self.change("PUT", "/v1/cluster/settings", settings).await;
-        self.change("PUT", "/v1/protection", r#"{"settings": {"client_rate": 90000}}"#).await;
+        self.change("PUT", "/v1/cluster/protection", r#"{"settings": {"client_rate": 90000}}"#)
+            .await;
         self.change("POST", "/v1/auth/disable", "").await;
         if !self.has_old_password().await {
             self.change("PUT", "/v1/auth/users/ann", OLD).await;

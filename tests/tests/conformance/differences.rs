@@ -262,6 +262,7 @@ const NOT_COMPARED: &[(&str, &str)] = &[
     ("| `MemberPromote` |", "members come and go in the tests of the cluster"),
     ("| `MemberUpdate`", "members come and go in the tests of the cluster"),
     ("| `LeaseGrant` at the quota |", "no store is full here"),
+    ("| a `Txn` that writes |", "held by the tests of the cluster"),
     ("| `Alarm`: `ACTIVATE`", "held by the tests of the node"),
     ("| `Snapshot` |", "held by the tests of snapshots and of the node"),
     ("| `grpc.health.v1`", "held by the tests of the node"),

@@ -38,7 +38,7 @@ async fn surplus_clients_are_refused_and_the_log_keeps_its_descriptors() {
         // The client keeps its connection open.
         clients.push(newcomer);
     };
-    let problem = refused.expect_problem(503, "overloaded");
+    let problem = refused.expect_problem(429, "overloaded");
     assert!(problem.detail.contains("ulimit -n"), "{problem:?}");
     assert_ne!(refused.header("Retry-After"), "");
 

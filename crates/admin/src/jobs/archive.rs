@@ -39,7 +39,7 @@ pub(super) async fn open(
 ) -> Result<ArchiveReader, JobError> {
     let (sites, options) = check(node)?;
     job.set_progress(JobProgress::new("listing the archive", 0, None));
-    options.start(sites, task).await.map_err(|error| {
+    options.start(sites, resident_bytes(), task).await.map_err(|error| {
         JobError::Failed(format!("the process that reads the archive cannot be started: {error}"))
     })
 }

@@ -6,13 +6,34 @@ use mainstay_etcd::CallCounts;
 use mainstay_service::{LockStats, QueueLoad};
 
 use super::page::{Histogram, Page};
-use crate::{node::Node, report::measurements};
+use mainstay_api::RoleUsage;
+
+use crate::{node::Node, report::measurements, usage::role_limits};
 
 pub(super) fn write(node: &Node, page: &mut Page<'_>) {
     http(node, page);
     grpc(node, page);
     admission(node, page);
     watches_and_locks(node, page);
+    roles(node, page);
+}
+
+/// The most limits of roles that have series.
+const ROLE_LIMITS_MAX: usize = 500;
+
+/// The limits of roles. No series has a label for a user, an address or a prefix.
+fn roles(node: &Node, page: &mut Page<'_>) {
+    let limits: Vec<_> = node.replica.read(|store| {
+        let roles = store.auth().limited_roles();
+        roles.flat_map(|(role, _limits)| role_limits(store, role)).take(ROLE_LIMITS_MAX).collect()
+    });
+    let labels = |it: &RoleUsage| [("role", it.role.clone()), ("limit", it.limit.clone())];
+    page.gauges(
+        ("mainstay_role_limit", "A limit of a role"),
+        limits.iter().map(|it| (labels(it), it.max as f64)),
+    );
+    let used = limits.iter().filter_map(|it| Some((labels(it), it.used? as f64)));
+    page.gauges(("mainstay_role_used", "What a role uses of its limit on space or leases"), used);
 }
 
 fn http(node: &Node, page: &mut Page<'_>) {

@@ -12,6 +12,7 @@ use super::Problem;
 pub fn lock_status(lock: LockState) -> LockStatus {
     let holder = |KeyValue { key, value, create_revision, lease, .. }| {
         let mut holder = LockHolder::default();
+        holder.user = lock.users.get(&lease).cloned();
         (holder.token, holder.key, holder.value, holder.lease) =
             (create_revision, key, value, lease);
         holder

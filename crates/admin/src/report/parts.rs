@@ -19,7 +19,7 @@ use super::{
     archive_status, autopilot, cluster_status, detector_status, integrity_status, measurements,
     present_state, site_status,
 };
-use crate::{members, node::Call, problem::Problem};
+use crate::{members, node::Call, problem::Problem, usage::causes};
 
 /// How long the whole report waits for the disk and for an inventory of the archive. A node whose disk
 /// or archive hangs must still be able to say so.
@@ -31,13 +31,15 @@ const REPAIR_EVENTS_MAX: usize = 50;
 
 /// All that this node knows about itself.
 pub async fn whole(call: Call) -> Result<Report<AllSettings>, Problem> {
-    call.admit_user("report").await?;
+    let authorized = call.admit_user("report").await?;
     let node = &*call.node;
-    let (free_bytes, _taken) = tokio::join!(
+    let (free_bytes, _taken, causes) = tokio::join!(
         timeout(WAIT_MAX, node.log.free_bytes()),
         timeout(WAIT_MAX, archive_status::take_inventory(node)),
+        causes::facts(&call, &authorized, WAIT_MAX),
     );
     let mut report = present_state(node);
+    report.facts.extend(causes);
     report.node.disk.free_bytes = free_bytes.ok().flatten();
     report.detector = detector_status::of(&node.cluster, ELECTIONS_MAX);
     report.repairs = integrity_status::repairs(node, REPAIR_EVENTS_MAX);
@@ -129,6 +131,7 @@ pub async fn refusals(call: Call, query: RefusalQuery) -> Result<Refusals, Probl
             user: stored.principal,
             operation: stored.operation,
             why: stored.why,
+            address: stored.address,
             trace_id: (trace_id != 0).then(|| format!("{trace_id:032x}")),
             skipped: stored.skipped,
         }

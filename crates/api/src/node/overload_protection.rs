@@ -15,6 +15,9 @@ use crate::{
 pub struct Protection {
     /// All settings in force.
     pub settings: BTreeMap<String, String>,
+    /// The keys of those whose value is stored in the cluster, and so outlasts a restart.
+    #[serde(default)]
+    pub stored: Vec<String>,
     /// The requests that met each limit.
     pub limits: Vec<LimitReport>,
 }
@@ -42,7 +45,7 @@ report_part! {
     }
 }
 
-/// A change of the limits of a node, which lasts until its restart.
+/// A change of protection settings.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -23,6 +23,9 @@ report_part! {
         /// The user; empty if the client did not authenticate.
         #[shown(Plain, column = "User")]
         pub user: String,
+        /// The address of the client.
+        #[serde(default)]
+        pub address: String,
         /// The name of the operation.
         #[shown(Plain, column = "Operation")]
         pub operation: String,

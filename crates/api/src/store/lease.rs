@@ -27,6 +27,9 @@ pub struct Lease {
     pub ttl_ms: u64,
     /// The remaining time on the replicated clock, in milliseconds.
     pub remaining_ms: u64,
+    /// The user that has granted it, if that is recorded.
+    #[serde(default)]
+    pub user: Option<String>,
     /// The attached keys.
     #[serde(with = "As::<Vec<Base64>>")]
     pub keys: Vec<Bytes>,
@@ -54,6 +57,19 @@ pub struct Leases {
     /// The ids.
     #[serde(with = "As::<Vec<Decimal>>")]
     pub leases: Vec<u64>,
+    /// The value of `from` for the next page, if `limit` has left leases out.
+    #[serde(default, with = "As::<Option<Decimal>>")]
+    pub next: Option<u64>,
+}
+
+/// The result of revoking the leases of a user.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct LeasesRevoked {
+    /// How many were revoked.
+    pub revoked: u64,
+    /// Whether the time of the request has run out first; repeat it then.
+    pub more: bool,
 }
 
 /// A response with the store's revision.

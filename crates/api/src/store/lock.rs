@@ -44,6 +44,9 @@ pub struct LockHolder {
     /// Its lease.
     #[serde(with = "As::<Decimal>")]
     pub lease: u64,
+    /// The user that has granted that lease, if that is recorded.
+    #[serde(default)]
+    pub user: Option<String>,
 }
 
 /// Who holds a lock, and how many wait for it.

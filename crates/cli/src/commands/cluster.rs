@@ -14,4 +14,6 @@ pub(crate) mod refusals;
 pub(crate) mod reliability;
 pub(crate) mod repairs;
 pub(crate) mod scrub;
+pub(crate) mod settings;
 pub(crate) mod status;
+pub(crate) mod top;

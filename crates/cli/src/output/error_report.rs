@@ -166,7 +166,7 @@ fn advice(error: &CallError) -> Option<String> {
                 "name a newer revision; without --revision, the current value is read"
             }
             ErrorCode::TooLarge | ErrorCode::KeyTooLarge | ErrorCode::TooManyOperations => {
-                "send less at a time, or raise the limit with PUT /v1/cluster/settings"
+                "send less at a time, or raise the limit with mainstay settings"
             }
             ErrorCode::Overloaded | ErrorCode::IdempotencyFull => {
                 "try again later, or send less at a time"

@@ -1,5 +1,7 @@
 //! Users, roles and permissions.
 
+use std::collections::BTreeMap;
+
 use http::Method;
 use mainstay_api::{AuthChange, AuthChanged, AuthStatus, Role, Roles, User, Users};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -32,6 +34,19 @@ impl Client {
     ) -> Result<Response<AuthChanged>, CallError> {
         let call = Call::write(Method::POST, "/v1/auth").flag("force", self.is_forced).json(change);
         self.call_json(&call.origin(&fresh_key())?).await
+    }
+
+    /// Changes limits of a role, by name, such as `space` to `64MiB`. The value `off` removes one.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `role_not_found` or `bad_setting` for such a mistake.
+    pub async fn limit_role(
+        &self,
+        role: &str,
+        limits: &BTreeMap<String, String>,
+    ) -> Result<Response<AuthChanged>, CallError> {
+        let path = format!("/v1/auth/roles/{}/limits", utf8_percent_encode(role, NON_ALPHANUMERIC));
+        self.call_json(&Call::write(Method::PUT, path).json(limits).origin(&fresh_key())?).await
     }
 
     /// All users.

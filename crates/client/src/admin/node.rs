@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 use http::Method;
 use mainstay_api::{
     Capacity, CircuitBreaker, Integrity, KeyUse, NodeReport, Protection, ProtectionChange,
-    Refusals, Reliability, Repairs, Report, Scrubbed, Warnings,
+    Refusals, Reliability, Repairs, Report, Scrubbed, Usage, Warnings,
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 
@@ -98,6 +98,62 @@ impl Client {
     ) -> Result<Response<Protection>, CallError> {
         let call = Call::write(Method::PUT, "/v1/protection").json(change);
         self.call_json(&call.repeatable()).await
+    }
+
+    /// Stores the settings of `change` that concern clients in the cluster.
+    ///
+    /// # Errors
+    /// [`CallError`]; the code is `bad_setting` if a setting is refused.
+    pub async fn store_protection(
+        &self,
+        change: &ProtectionChange,
+    ) -> Result<Response<Protection>, CallError> {
+        self.call_json(&Call::write(Method::PUT, "/v1/cluster/protection/stored").json(change))
+            .await
+    }
+
+    /// As [`Self::change_protection`] after [`Self::store_protection`]: the responding node changes
+    /// what describes its machine, and follows the cluster in the other settings.
+    ///
+    /// # Errors
+    /// As [`Self::change_protection`].
+    pub async fn follow_protection(
+        &self,
+        change: &ProtectionChange,
+    ) -> Result<Response<Protection>, CallError> {
+        self.call_json(
+            &Call::write(Method::PUT, "/v1/protection")
+                .flag("follow", true)
+                .json(change)
+                .repeatable(),
+        )
+        .await
+    }
+
+    /// The space one level below `prefix`, and the load of the clients of all members; about
+    /// `limit` rows of each, up to 1,000.
+    ///
+    /// # Errors
+    /// [`CallError`].
+    pub async fn usage(&self, prefix: &[u8], limit: u64) -> Result<Response<Usage>, CallError> {
+        let call = Call::read("/v1/usage").number("limit", limit);
+        self.call_json(&if prefix.is_empty() { call } else { call.base64("prefix_base64", prefix) })
+            .await
+    }
+
+    /// As [`Self::key_use`], for all keys with a prefix.
+    ///
+    /// # Errors
+    /// As [`Self::key_use`].
+    pub async fn prefix_use(
+        &self,
+        prefix: &[u8],
+        limit: u64,
+    ) -> Result<Response<KeyUse>, CallError> {
+        self.call_json(
+            &Call::read("/v1/key-use").base64("prefix_base64", prefix).number("limit", limit),
+        )
+        .await
     }
 
     /// What the responding node has verified and when, and its damage.

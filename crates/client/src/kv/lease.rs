@@ -4,7 +4,7 @@
 //! response is lost. For automatic renewal see [`Client::keep_lease`].
 
 use http::Method;
-use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases};
+use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases, LeasesRevoked};
 
 use crate::{
     client::Client, error::CallError, response::Response, retry::Call, write_origin::fresh_key,
@@ -59,5 +59,27 @@ impl Client {
     pub async fn leases(&self) -> Result<Response<Vec<u64>>, CallError> {
         let response = self.call_json::<Leases>(&Call::read("/v1/leases")).await?;
         Ok(response.map(|response| response.leases))
+    }
+
+    /// The ids of the leases that `user` has granted.
+    ///
+    /// # Errors
+    /// [`CallError`]; only root may list those of other users.
+    pub async fn leases_of(&self, user: &str) -> Result<Response<Vec<u64>>, CallError> {
+        let response = self
+            .call_json::<Leases>(&Call::read("/v1/leases").parameter("user", Some(user)))
+            .await?;
+        Ok(response.map(|page| page.leases))
+    }
+
+    /// Revokes the leases that `user` has granted, as many as fit into the time of one call.
+    ///
+    /// # Errors
+    /// [`CallError`]; it needs the role `root`.
+    pub async fn revoke_leases_of(&self, user: &str) -> Result<Response<LeasesRevoked>, CallError> {
+        self.call_json(
+            &Call::write(Method::DELETE, "/v1/leases").parameter("user", Some(user)).repeatable(),
+        )
+        .await
     }
 }

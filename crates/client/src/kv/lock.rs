@@ -27,8 +27,9 @@ impl Client {
         Self { if_lock: Some(guard), ..self.clone() }
     }
 
-    /// Adds the guard of this client to a write.
+    /// Adds the guard of this client to a write, and whether it is a dry run.
     pub(crate) fn guard(&self, call: Call) -> Call {
+        let call = call.flag("dry_run", self.is_dry_run);
         self.if_lock.iter().fold(call, |call, guard| call.header(IF_LOCK, guard.clone()))
     }
 

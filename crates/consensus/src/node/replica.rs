@@ -7,7 +7,7 @@ use mainstay_replica::{
     agreement::UntrustedState,
     damage::DamageReports,
     feed::FeedSubscription,
-    memory_limit::MemoryLimit,
+    memory_limit::{MemoryBudget, MemoryLimit},
     pinned_history::PinnedKeyHistory,
     revision_authors::RevisionAuthor,
     shared_store::{AppliedPosition, SharedStore},
@@ -108,10 +108,16 @@ impl Replica {
         (sequence > 0 || generation > 0).then(|| self.store.removed())
     }
 
-    /// The memory limit that this node had at its start.
+    /// The memory limit of this node.
     #[must_use]
     pub fn memory_limit(&self) -> MemoryLimit {
         self.store.memory_limit()
+    }
+
+    /// The memory of the node and its child processes.
+    #[must_use]
+    pub fn memory_budget(&self) -> &MemoryBudget {
+        self.store.memory_budget()
     }
 
     /// The damage that this node has found in its own state and not repaired yet.

@@ -193,14 +193,15 @@ fn recorded(Entry { at_ms, change, title, detail }: Entry) -> Event {
 }
 
 fn refusal(refused: &RefusedRequest) -> Event {
-    let RefusedRequest { wall_ms, operation, principal, why, skipped, .. } = refused;
+    let RefusedRequest { wall_ms, operation, principal, why, skipped, address, .. } = refused;
+    let from = if address.is_empty() { String::new() } else { format!(" from {address}") };
     let user = if principal.is_empty() { String::new() } else { format!(" of {principal}") };
     let more = format!(" ({} before it not recorded)", counted(*skipped, "refusal"));
     Event {
         at_ms: *wall_ms,
         kind: Kind::Refusals,
         severity: Severity::Warning,
-        title: format!("Refused: {}{user}", operation.replace('_', " ")),
+        title: format!("Refused: {}{user}{from}", operation.replace('_', " ")),
         detail: format!("{why}{}", if *skipped == 0 { "" } else { &more }),
     }
 }

@@ -93,9 +93,9 @@ pub(crate) async fn page(
 }
 
 fn lease(lease: &LeaseView) -> [Html; 3] {
-    let LeaseView { id, ttl_ms, remaining_ms, keys } = lease;
+    let LeaseView { id, ttl_ms, remaining_ms, user, keys } = lease;
     [
-        html! { span.key { (id) } },
+        html! { span.key { (id) } @if let Some(user) = user { " " small { "of " (user) } } },
         html! {
             progress max=(ttl_ms) value=(remaining_ms) aria-hidden="true" {}
             " " (duration(*remaining_ms)) " of " (duration(*ttl_ms))

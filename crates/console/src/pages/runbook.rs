@@ -52,7 +52,7 @@ const OTHER_PAGES: &[(&str, &str)] = pages!["":
     "guides/membership.md",
     "guides/migration.md",
     "guides/operations.md",
-    "guides/protection.md",
+    "guides/sharing.md",
     "guides/read-only.md",
     "guides/security.md",
     "guides/sites.md",

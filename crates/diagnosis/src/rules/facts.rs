@@ -34,7 +34,7 @@ pub(super) fn conditions(site: &Site) -> Vec<Condition> {
                 Condition::new(State::NodeFault, severity, format!("{name} {headline}"))
                     .advise(advice, "", page)
             }
-            Some(Shown::Through(_) | Shown::Remark) => continue,
+            Some(Shown::Through(_) | Shown::Remark | Shown::Cause) => continue,
             None => {
                 let headline = format!("{name} reports the condition {:?}", fact.code);
                 let advice = "Repeat the command with the version of mainstay that the nodes run.";
@@ -54,6 +54,15 @@ pub(super) fn remarks(site: &Site) -> impl Iterator<Item = String> {
     let is_remark = |kind: FactKind| matches!(kind.rule().shown, Shown::Remark);
     let remarks = of_members(site).filter(move |(_, it)| FactKind::of(it).is_some_and(is_remark));
     remarks.map(|(member, fact)| reported(member, fact))
+}
+
+/// The sentences of the facts that may explain any condition.
+pub(super) fn explanations(deployment: &Deployment) -> impl Iterator<Item = String> {
+    let is_cause = |kind: FactKind| matches!(kind.rule().shown, Shown::Cause);
+    let facts = deployment.sites.iter().flat_map(of_members);
+    facts
+        .filter(move |(_, it)| FactKind::of(it).is_some_and(is_cause))
+        .map(|(member, fact)| reported(member, fact))
 }
 
 /// A condition for each member that refuses writes although no other rule has found a cause.

@@ -99,7 +99,7 @@ fn running_out(site: &Site, name: &str, forecast: &Forecast) -> Option<Condition
             format!("the memory of {name}"),
             "Then the node refuses scans, and later other requests.",
             "give the node more memory",
-            "guides/protection.md",
+            "guides/sharing.md",
         ),
         _ => return None,
     };

@@ -19,6 +19,7 @@ use std::{
 use bytes::Bytes;
 use mainstay_api::{As, BackupVerification, Base64, JobProgress, Pair};
 use mainstay_kv::KeyValue;
+use mainstay_replica::memory_limit::ChildReservation;
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -28,7 +29,7 @@ use tokio::{
 pub use self::child::run_archive_reader;
 use crate::{
     Sites,
-    jobs::{own_command, restore_obstacle},
+    jobs::{own_command, reserve_restore},
 };
 
 /// How a node starts the child process.
@@ -104,20 +105,29 @@ pub struct ArchiveReader {
     child: Child,
     output: Lines<BufReader<ChildStdout>>,
     scratch: PathBuf,
+    _memory: ChildReservation,
 }
 
 impl ArchiveReaderOptions {
     /// Why the node of `sites`, which uses `resident_bytes` of memory, should not start a reader.
     #[must_use]
     pub fn obstacle(&self, sites: &Sites, resident_bytes: Option<u64>) -> Option<String> {
-        restore_obstacle(sites, resident_bytes, &self.scratch)
+        reserve_restore(sites, resident_bytes, &self.scratch).err()
     }
 
     /// Starts reading the archive of `sites`. One reader at a time may run with these options.
     ///
     /// # Errors
-    /// The scratch directory cannot be created, or the process cannot be started.
-    pub async fn start(&self, sites: &Sites, task: ArchiveTask) -> io::Result<ArchiveReader> {
+    /// There is an [obstacle](Self::obstacle), or the scratch directory or the process cannot be
+    /// created.
+    pub async fn start(
+        &self,
+        sites: &Sites,
+        resident_bytes: Option<u64>,
+        task: ArchiveTask,
+    ) -> io::Result<ArchiveReader> {
+        let memory =
+            reserve_restore(sites, resident_bytes, &self.scratch).map_err(io::Error::other)?;
         let request = Request {
             options: self.clone(),
             history_id: sites.cluster().history_id(),
@@ -129,9 +139,11 @@ impl ArchiveReaderOptions {
         let mut command = own_command(&self.program);
         command.arg("read-archive").stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn()?;
+        memory.started(child.id());
         let mut input = child.stdin.take().expect("is piped");
         let output = BufReader::new(child.stdout.take().expect("is piped")).lines();
-        let reader = ArchiveReader { child, output, scratch: self.scratch.clone() };
+        let reader =
+            ArchiveReader { child, output, scratch: self.scratch.clone(), _memory: memory };
         input.write_all(&request).await?;
         Ok(reader)
     }

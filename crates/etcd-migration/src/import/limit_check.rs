@@ -66,7 +66,7 @@ pub(super) fn check_limits(
         return Err(ImportError::Refused(format!(
             "the source exceeds key_bytes_max {key_bytes_max} or value_bytes_max \
              {value_bytes_max} in {} of its keys, and nothing was written: {}; raise the \
-             settings with PUT /v1/cluster/settings, or make the keys smaller",
+             settings with mainstay settings, or make the keys smaller",
             oversized.count,
             oversized.list()
         )));

@@ -1,7 +1,7 @@
 //! Converts a large message to JSON while its bytes arrive.
 //!
-//! The text is that of [`json::write`], which gets one field at a time. Only a field that is not a
-//! message, such as a value, is buffered whole.
+//! The text is that of [`json::write`], which gets one field at a time, or a message that has
+//! arrived whole. Only a field that is not a message, such as a value, is buffered whole.
 
 use std::ops::ControlFlow;
 
@@ -12,21 +12,31 @@ use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use tonic::{Code, Status, body::Body};
 
-use super::{json, unreadable};
+use super::{
+    json,
+    turns::{TURN_BYTES, Turns},
+    unreadable,
+};
 use crate::grpc::frames::{HEAD_BYTES, streamed};
 
 /// The most bytes of a field's key and length.
 const FIELD_HEAD_BYTES_MAX: usize = 15;
 
 /// Converts the body of a unary call. After an error the JSON is incomplete and the body fails.
-pub(super) fn converted(body: Body, output: &MessageDescriptor) -> Body {
-    let start = (body, JsonTranscoder::new(output));
-    let parts = stream::try_unfold(start, |(mut body, mut transcoder)| async move {
+pub(super) fn converted(body: Body, output: &MessageDescriptor, turns: Turns) -> Body {
+    let start = (body, JsonTranscoder::new(output), turns);
+    let parts = stream::try_unfold(start, |(mut body, mut transcoder, mut turns)| async move {
         let frame = body.frame().await.ok_or_else(unreadable)??;
         match frame.into_data() {
             Ok(chunk) => {
-                let json = transcoder.push(&chunk).ok_or_else(unreadable)?;
-                Ok(Some((Bytes::from(json), (body, transcoder))))
+                let mut json = Vec::with_capacity(chunk.len() * 2);
+                for part in chunk.chunks(TURN_BYTES) {
+                    let converted = transcoder.push(part).ok_or_else(unreadable)?;
+                    // A part of a large value is only buffered.
+                    turns.spend(converted.len()).await;
+                    json.extend(converted);
+                }
+                Ok(Some((Bytes::from(json), (body, transcoder, turns))))
             }
             Err(last) => match last.trailers_ref().and_then(Status::from_header_map) {
                 Some(status) if status.code() != Code::Ok => Err(status),
@@ -66,7 +76,7 @@ impl JsonTranscoder {
     /// The JSON that `chunk` completes; `None` if the message does not match its schema.
     fn push(&mut self, chunk: &[u8]) -> Option<Vec<u8>> {
         self.unread.extend_from_slice(chunk);
-        let mut json = Vec::with_capacity(self.unread.len() * 3 / 2);
+        let mut json = Vec::with_capacity(chunk.len() * 2);
         if self.unread.len() >= HEAD_BYTES
             && let Some(kind) = self.output.take()
         {
@@ -108,7 +118,11 @@ impl JsonTranscoder {
             Some(last) => json.extend(end(last).into_iter().chain(*b",").chain(name.bytes())),
             None => json.extend(name.bytes()),
         }
-        if let Kind::Message(kind) = field.kind() {
+        let has_arrived = self.unread.len() - head >= length;
+        if let (Kind::Message(kind), true) = (field.kind(), has_arrived) {
+            self.unread.advance(head);
+            json::write(&kind, self.unread.split_to(length).freeze(), json)?;
+        } else if let Kind::Message(kind) = field.kind() {
             json.push(b'{');
             self.open.push(PartlyTranscodedMessage { kind, left: length, last: None });
             self.unread.advance(head);

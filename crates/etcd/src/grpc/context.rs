@@ -1,12 +1,12 @@
 //! The request context of a call, created from its connection and headers before it is
 //! dispatched.
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Extensions, HeaderMap, HeaderName, header::AUTHORIZATION};
 use mainstay_kv::Origin;
-use mainstay_service::{ClientApi, Identity, Priority, RequestContext};
+use mainstay_service::{ClientApi, Identity, Priority, Remote, RequestContext};
 use mainstay_world::Instant;
 
 use crate::{grpc::deadline::timeout, state::ApiState};
@@ -34,7 +34,7 @@ const HAS_LEADER: HeaderName = HeaderName::from_static("hasleader");
 
 /// Creates the context of a call to the method at `path`.
 pub(crate) fn context_of(
-    client: SocketAddr,
+    client: Remote,
     path: &str,
     headers: &HeaderMap,
     extensions: &Extensions,

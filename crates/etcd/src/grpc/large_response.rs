@@ -173,6 +173,15 @@ impl LazilyEncodedResponse {
         Ok(UnaryResponse::Large(Box::new(self)))
     }
 
+    /// Lets other tasks run before the next chunk.
+    async fn take_turn(&mut self) {
+        for segment in &mut self.segments {
+            if let ResponsePart::Pairs { parts, .. } = segment {
+                return parts.take_turn().await;
+            }
+        }
+    }
+
     /// Encodes the next bytes; none at the end.
     async fn next_chunk(&mut self) -> Result<Bytes, Status> {
         let left = usize::try_from(self.bytes).unwrap_or(usize::MAX);
@@ -207,7 +216,7 @@ impl LazilyEncodedResponse {
     pub(crate) fn into_body(self: Box<Self>) -> Body {
         let frames = stream::unfold(Some(self), |message| async move {
             let mut message = message?;
-            tokio::task::yield_now().await;
+            message.take_turn().await;
             let status = match message.next_chunk().await {
                 Ok(chunk) if !chunk.is_empty() => return Some((Frame::data(chunk), Some(message))),
                 Ok(_end) => {

@@ -14,7 +14,7 @@ use mainstay_etcd_protocol::{
 };
 use mainstay_kv::{Delete, Operation, OperationOutcome, RangeEnd, RangeQuery, Refusal, Txn};
 use mainstay_service::{
-    ChunkedTxnResult, Consistency, Priority, RequestContext, Service, ServiceError,
+    ChunkedTxnResult, Consistency, Priority, RequestContext, ServiceError, may_need_parts,
 };
 use prost::Message;
 use tonic::Status;
@@ -131,7 +131,7 @@ pub(crate) async fn txn(
     let consistency = consistency(txn::is_serializable(&request));
     let operations_max = api.service.settings().txn_operations_max;
     let txn = txn::read(request, operations_max)?;
-    if Service::may_need_parts(&txn) {
+    if may_need_parts(&txn) {
         return Box::pin(txn_in_parts(api, context, consistency, txn)).await;
     }
     let result = api.service.txn(context, consistency, txn).await.map_err(error::from_service)?;

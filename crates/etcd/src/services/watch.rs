@@ -244,7 +244,15 @@ impl WatchStream {
         let added = self.api.service.add_watch(&self.context, &mut self.watches, id, wanted);
         added.map_err(|error| match error {
             // A reason has no metadata, so its text names the limit.
-            ServiceError::Overloaded { limit: Limit::Watches, .. } => {
+            ServiceError::Overloaded {
+                limit:
+                    Limit::Watches
+                    | Limit::RoleWatches
+                    | Limit::RoleRequests
+                    | Limit::RoleBytes
+                    | Limit::Connections,
+                ..
+            } => {
                 format!("{}: {error}", text(error::too_many_requests()))
             }
             ServiceError::Denied(denied) => error::as_cancel_reason(&error::from_denied(&denied)),

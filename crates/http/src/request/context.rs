@@ -4,14 +4,14 @@
 //! that start with `Mainstay-` are refused, because ignoring a misspelt one could lose a condition
 //! or a session. All other unknown headers are ignored.
 
-use std::{net::SocketAddr, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, request::Parts};
 use mainstay_admin::Problem;
 use mainstay_api::{ErrorCode, decode_base64};
 use mainstay_kv::{Origin, auth::Secret};
-use mainstay_service::{Identity, Priority, RequestContext};
+use mainstay_service::{Identity, Priority, Remote, RequestContext};
 use mainstay_world::Instant;
 
 /// The timeout of a request that does not specify one.
@@ -25,7 +25,7 @@ const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
 
 /// Creates the context of a request that arrived from `client` at `started`.
 pub(crate) fn read(
-    client: SocketAddr,
+    client: impl Into<Remote>,
     started: Instant,
     priority: Priority,
     head: &Parts,
@@ -176,6 +176,8 @@ pub(crate) fn number(name: &str, value: &HeaderValue) -> Result<u64, Problem> {
 #[cfg(test)]
 mod tests {
     use http::{Method, Request};
+
+    use std::net::SocketAddr;
 
     use super::*;
 

@@ -67,7 +67,7 @@ impl<T: DeserializeOwned> LargeJson<T> {
         refusal: fn(ListLimitError) -> Problem,
     ) -> Result<(T, SentJson), Problem> {
         let Self(body, LargeBody { route, mut uri, dry_run }, _type) = self;
-        let mut body = state.read_json(body, limits, refusal).await?;
+        let mut body = state.read_json(body, limits, refusal, context.connection.as_ref()).await?;
         // A parameter in the body is an unknown field, so only a body that fails is searched for one.
         let parsed = json::parse(&body).or_else(|_malformed| {
             body =

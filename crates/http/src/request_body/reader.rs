@@ -1,12 +1,13 @@
 //! Reads the bodies of requests to the native API, and says which limit one exceeds.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use http::StatusCode;
 use http_body::Body;
 use mainstay_admin::Problem;
 use mainstay_api::ErrorCode;
+use mainstay_service::Connection;
 use mainstay_service::request_limits::{ArrivingBody, BodyError, ListLimitError, ListLimits};
 
 use crate::state::AppState;
@@ -21,8 +22,10 @@ impl AppState {
         &self,
         body: impl Body<Data = Bytes> + Unpin,
         limit: usize,
+        connection: Option<&Arc<Connection>>,
     ) -> Result<Bytes, Problem> {
-        let read = ArrivingBody::new(body).whole(self.service.body_budget(), limit, None).await;
+        let budget = self.service.body_budget().of(connection);
+        let read = ArrivingBody::new(body).whole(&budget, limit, None).await;
         read.map_err(|error| problem(error, limit))
     }
 
@@ -34,7 +37,7 @@ impl AppState {
         &self,
         body: impl Body<Data = Bytes> + Unpin,
     ) -> Result<Bytes, Problem> {
-        self.read_body(body, SMALL_BODY_BYTES_MAX).await
+        self.read_body(body, SMALL_BODY_BYTES_MAX, None).await
     }
 
     /// As [`Self::read_body`], for JSON with lists. The first item over their limits ends the
@@ -44,9 +47,10 @@ impl AppState {
         body: impl Body<Data = Bytes> + Unpin,
         (limit, lists): (usize, ListLimits),
         refusal: fn(ListLimitError) -> Problem,
+        connection: Option<&Arc<Connection>>,
     ) -> Result<Bytes, Problem> {
-        let read =
-            ArrivingBody::new(body).whole(self.service.body_budget(), limit, Some(lists)).await;
+        let budget = self.service.body_budget().of(connection);
+        let read = ArrivingBody::new(body).whole(&budget, limit, Some(lists)).await;
         read.map_err(|error| match error {
             BodyError::Lists(excess) => refusal(excess),
             other => problem(other, limit),

@@ -7,6 +7,7 @@ mod key_use;
 mod node;
 mod recovery;
 mod settings;
+mod usage;
 
 use mainstay_admin::{
     operations::{
@@ -44,7 +45,7 @@ pub(super) fn status_routes() -> ApiRouter {
 
 /// All others.
 pub(super) fn routes() -> ApiRouter {
-    let key_use = get(key_use::get, "keyUse", "Reports who wrote a key, and who watches it here");
+    let key_use = get(key_use::get, "keyUse", "Reports who changed keys, and who watches one here");
     let refusals = get(node::refusals, "listRefusals", "Lists the requests that this node refused");
     let node =
         get(plain(parts::node), "node", "Reports on the disk, store and connections of this node");
@@ -59,12 +60,23 @@ pub(super) fn routes() -> ApiRouter {
     let integrity =
         get(plain(parts::integrity), "integrity", "Reports what this node has verified");
     let scrub = post(plain(checks::scrub), "scrub", "Verifies the memory and files of this node");
-    let change_node =
-        with_body(|call, body: ProtectionBody| protection::change_node(call, body.into()));
+    let usage = get(usage::get, "usage", "Reports space by prefix, and load by client")
+        .priority(Priority::Scan)
+        .with_text(OF_KEYS);
+    let node_usage = get(
+        plain(mainstay_admin::usage::of_node),
+        "nodeUsage",
+        "Reports the load of this node's clients",
+    )
+    .with_text(OF_KEYS);
     let protection = [
         get(plain(protection::of_node), "protection", "Describes the limits of this node"),
-        put(change_node, "changeProtection", "Changes limits of this node until its restart")
-            .honours(RetryAtNode),
+        put(
+            node::change_protection,
+            "changeProtection",
+            "Changes limits of this node until its restart",
+        )
+        .honours(RetryAtNode),
     ];
     let reset = post(node::reset_breaker, "resetBreaker", "Closes a circuit breaker of this node");
     let status =
@@ -81,6 +93,8 @@ pub(super) fn routes() -> ApiRouter {
         .nest("/v1/dr", site_routes())
         .route("/v1/key-use", [key_use.with_text(OF_KEYS)])
         .route("/v1/refusals", [refusals])
+        .route("/v1/usage", [usage])
+        .route("/v1/node/usage", [node_usage])
         .route("/v1/node", [node])
         .route("/v1/capacity", [capacity])
         .route("/v1/repairs", [repairs])
@@ -125,8 +139,12 @@ fn cluster_routes() -> ApiRouter {
             "clusterProtection",
             "Describes the limits of all members",
         ),
-        put(change_all, "changeClusterProtection", "Changes limits of all members")
-            .honours(RetryAtNode),
+        put(
+            change_all,
+            "changeClusterProtection",
+            "Stores limits, and changes them on all members",
+        )
+        .honours(RetryAtNode),
     ];
     let drills = get(
         newest_drills(parts::cluster_drills),
@@ -149,6 +167,16 @@ fn cluster_routes() -> ApiRouter {
         .route("/settings", settings)
         .route("/leader", leader)
         .route("/protection", protection)
+        .route(
+            "/protection/stored",
+            [put(
+                node::store_protection,
+                "storeProtection",
+                "Stores limits in the cluster, or fails",
+            )
+            .honours(RetryAtNode)
+            .or(&[409])],
+        )
         .route("/drills", [drills])
         .route("/scrub", [scrub])
         .route("/autopilot", [autopilot])

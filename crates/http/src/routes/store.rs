@@ -70,7 +70,9 @@ pub(super) fn routes() -> ApiRouter {
 /// Revocations and renewals are urgent: delaying them makes an overload worse.
 fn lease_routes() -> ApiRouter {
     let all = [
-        get(leases::list, "listLeases", "Lists the ids of all leases").priority(Read),
+        get(leases::list, "listLeases", "Lists the ids of leases").priority(Read),
+        delete(leases::revoke_of_user, "revokeLeasesOfUser", "Revokes all leases of a user")
+            .or(&[404]),
         post(leases::grant, "grantLease", "Grants a lease").priority(Write).honours(Repetition),
     ];
     let one = [

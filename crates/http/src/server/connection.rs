@@ -1,5 +1,9 @@
 //! The limit on client connections, and the timeouts of unused ones.
 //!
+//! A client gets only its share of the connections, which the service checks at its first request.
+//! But nothing is known of a connection before that. So a full node makes room by closing
+//! connections that have had no authorized request, or that are beyond their client's share.
+//!
 //! hyper's own timeout for the head of a request needs a timer per request, which is too expensive
 //! for frequent requests. Instead, every connection records its activity in a few atomics, with a
 //! clock that ticks once a second. At each tick one task closes the connections that are not used:
@@ -15,18 +19,21 @@
 
 use std::{
     collections::BTreeMap,
+    pin::Pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
+    task::{Context, Poll},
     time::Duration,
 };
 
+use bytes::Bytes;
 use http::StatusCode;
-use http_body::Body;
-use http_body_util::BodyExt as _;
+use http_body::{Body, Frame, SizeHint};
 use mainstay_admin::{ConnectionCounts, Problem};
 use mainstay_api::ErrorCode;
+use mainstay_service::{COUNTED_RESPONSE_BYTES_MIN, Holding, Remote};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::warn;
@@ -40,6 +47,9 @@ const BLOCKED_SECONDS_MAX: u64 = 60;
 
 /// The seconds between log messages about refused connections.
 const LOG_INTERVAL_SECONDS: u64 = 60;
+
+/// A full node closes 1/100 of its connections at a time, because finding them reads all.
+const CLOSED_PART: usize = 100;
 
 /// The interval of the clock.
 const TICK: Duration = Duration::from_secs(1);
@@ -70,12 +80,17 @@ pub struct Connections {
     clock: Arc<AtomicU64>,
     next_id: AtomicU64,
     refused: AtomicU64,
+    /// The time before which a full node does not look again for connections to close.
+    next_search: AtomicU64,
     all_closed: Notify,
 }
 
 /// The activity of a connection.
 #[derive(Debug)]
 pub(crate) struct ConnectionState {
+    pub(crate) remote: Remote,
+    /// The time at which it was accepted.
+    opened: u64,
     clock: Arc<AtomicU64>,
     /// Requests of HTTP/1.1 whose responses are not complete.
     in_flight: AtomicU32,
@@ -99,19 +114,63 @@ impl Connections {
             clock: Arc::default(),
             next_id: AtomicU64::new(0),
             refused: AtomicU64::new(0),
+            next_search: AtomicU64::new(0),
             all_closed: Notify::new(),
         }
     }
 
-    /// Registers a connection; `None` if the limit is reached.
-    pub(crate) fn open(self: &Arc<Self>) -> Option<OpenConnection> {
+    /// As [`Self::open`]; a full node first closes spare connections.
+    pub(crate) async fn open_or_make_room(
+        self: &Arc<Self>,
+        remote: impl FnOnce(usize) -> Remote,
+    ) -> Option<OpenConnection> {
+        if self.open.lock().len() >= self.max && self.close_spare() {
+            // Their tasks end.
+            tokio::task::yield_now().await;
+        }
+        self.open(remote)
+    }
+
+    /// Closes the oldest spare connections of the client that has the most; returns whether there
+    /// were any. A few young ones are left alone, because their clients may be logging in.
+    fn close_spare(&self) -> bool {
+        let (open, now) = (self.open.lock(), self.clock.load(Ordering::Relaxed));
+        if now < self.next_search.load(Ordering::Relaxed) {
+            return false;
+        }
+        let mut by_client = BTreeMap::<u64, Vec<&ConnectionState>>::new();
+        for (client, state) in
+            open.values().filter_map(|state| Some((state.remote.spare_of()?, state)))
+        {
+            by_client.entry(client).or_default().push(state);
+        }
+        let (spare, count) = (
+            by_client.into_values().max_by_key(Vec::len).unwrap_or_default(),
+            self.max.div_ceil(CLOSED_PART),
+        );
+        let closed = spare
+            .iter()
+            .take(count)
+            .filter(|state| spare.len() > 2 * count || now > state.opened + 1);
+        let closed = closed.inspect(|state| state.ended.notify_one()).count();
+        if closed == 0 {
+            self.next_search.store(now + 1, Ordering::Relaxed);
+        }
+        closed > 0
+    }
+
+    /// Registers a connection; `None` if the limit is reached. `remote` gets that limit.
+    pub(crate) fn open(
+        self: &Arc<Self>,
+        remote: impl FnOnce(usize) -> Remote,
+    ) -> Option<OpenConnection> {
         let mut open = self.open.lock();
         if open.len() >= self.max {
             self.refused.fetch_add(1, Ordering::Relaxed);
             return None;
         }
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
-        let state = Arc::new(ConnectionState::new(Arc::clone(&self.clock)));
+        let state = Arc::new(ConnectionState::new(Arc::clone(&self.clock), remote(self.max)));
         open.insert(id, Arc::clone(&state));
         Some(OpenConnection { connections: Arc::clone(self), id, state })
     }
@@ -198,9 +257,11 @@ impl Drop for OpenConnection {
 }
 
 impl ConnectionState {
-    fn new(clock: Arc<AtomicU64>) -> Self {
+    fn new(clock: Arc<AtomicU64>, remote: Remote) -> Self {
         let now = clock.load(Ordering::Relaxed);
         Self {
+            remote,
+            opened: now,
             clock,
             in_flight: AtomicU32::new(0),
             multiplexed: AtomicBool::new(false),
@@ -284,14 +345,57 @@ pub(crate) struct RequestGuard(Arc<ConnectionState>);
 impl RequestGuard {
     /// Wraps the body of the response, so that the request stays recorded until that is sent or
     /// dropped.
-    pub(crate) fn until_end_of<B: Body>(
+    pub(crate) fn until_end_of<B: Body<Data = Bytes> + Unpin>(
         self,
         body: B,
-    ) -> impl Body<Data = B::Data, Error = B::Error> {
-        body.inspect_frame(move |_frame| {
-            let _owned_by_the_body = &self;
-        })
+    ) -> impl Body<Data = Bytes, Error = B::Error> {
+        CountedBody { body, request: self }
     }
+}
+
+/// The body of a response of HTTP/1.1.
+struct CountedBody<B> {
+    body: B,
+    request: RequestGuard,
+}
+
+impl<B: Body<Data = Bytes> + Unpin> Body for CountedBody<B> {
+    type Data = Bytes;
+    type Error = B::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+        let frame = Pin::new(&mut self.body).poll_frame(context);
+        frame
+            .map_ok(|frame| frame.map_data(|data| counted_until_sent(data, &self.request.0.remote)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+/// Counts a part of a response for its client, until the connection has written and dropped it.
+pub(crate) fn counted_until_sent(data: Bytes, remote: &Remote) -> Bytes {
+    struct Counted {
+        data: Bytes,
+        _held: Option<Holding>,
+    }
+    impl AsRef<[u8]> for Counted {
+        fn as_ref(&self) -> &[u8] {
+            &self.data
+        }
+    }
+    if data.len() < COUNTED_RESPONSE_BYTES_MIN {
+        return data;
+    }
+    Bytes::from_owner(Counted { _held: remote.hold_unsent(data.len()), data })
 }
 
 impl Drop for RequestGuard {
@@ -307,11 +411,15 @@ mod tests {
 
     use super::*;
 
+    fn anybody(_max: usize) -> Remote {
+        std::net::SocketAddr::from(([127, 0, 0, 1], 1)).into()
+    }
+
     /// Whether a connection is closed within `seconds` after `what`, with a limit of `max`.
     fn ended_among(max: usize, seconds: u64, what: impl FnOnce(&Arc<ConnectionState>)) -> bool {
         let connections = Arc::new(Connections::new(max));
         connections.tick();
-        let open = connections.open().expect("there is room");
+        let open = connections.open(anybody).expect("there is room");
         what(&open.state);
         for _ in 0..seconds {
             connections.tick();
@@ -352,7 +460,7 @@ mod tests {
             state.read();
             let guard = Arc::clone(state).begin_request();
             // Like a watch without changes.
-            std::mem::forget(guard.until_end_of(http_body_util::Empty::<&[u8]>::new()));
+            std::mem::forget(guard.until_end_of(http_body_util::Empty::<Bytes>::new()));
         }));
     }
 
@@ -398,11 +506,11 @@ mod tests {
     #[test]
     fn connections_are_limited_and_released_on_drop() {
         let connections = Arc::new(Connections::new(1));
-        let open = connections.open().expect("there is room");
-        assert!(connections.open().is_none());
+        let open = connections.open(anybody).expect("there is room");
+        assert!(connections.open(anybody).is_none());
         assert_eq!((connections.counts().open, connections.counts().refused), (1, 1));
         drop(open);
-        assert!(connections.open().is_some());
+        assert!(connections.open(anybody).is_some());
         assert_eq!(Connections::new(usize::MAX).max, CONNECTIONS_MAX);
     }
 

@@ -155,7 +155,9 @@ fn accept<'a>(
         }
         let responding = client.respond(RequestBody::of_http2(request));
         // An error here concerns one stream, and its client has caused it or is told by h2.
-        requests.start(Box::pin(response::send(responding, stream).map(drop)));
+        requests.start(Box::pin(
+            response::send(responding, stream, &client.open.state.remote).map(drop),
+        ));
     }
     Poll::Ready(Ok(()))
 }

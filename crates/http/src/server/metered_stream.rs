@@ -70,7 +70,9 @@ impl MeteredStream {
         match &written {
             Poll::Ready(result) => {
                 self.state.wrote();
-                self.traffic.count_sent(*result.as_ref().unwrap_or(&0));
+                let len = *result.as_ref().unwrap_or(&0);
+                self.traffic.count_sent(len);
+                self.state.remote.count_sent(len);
             }
             Poll::Pending => self.state.write_blocked(),
         }
@@ -96,6 +98,7 @@ impl AsyncRead for MeteredStream {
         if len > 0 {
             self.state.read();
             self.traffic.count_received(len);
+            self.state.remote.count_received(len);
         }
         read
     }
@@ -150,7 +153,9 @@ mod tests {
             (Vec::new(), HttpVersion::Http1),
         ] {
             for bytes_at_once in [1, 5, 64] {
-                let open = Arc::new(Connections::new(1)).open().expect("there is room");
+                let open = Arc::new(Connections::new(1))
+                    .open(|_max| std::net::SocketAddr::from(([127, 0, 0, 1], 1)).into())
+                    .expect("there is room");
                 let (mut client, server) = tokio::io::duplex(bytes_at_once);
                 let mut stream =
                     MeteredStream::new(Box::new(server), Arc::clone(&open.state), Arc::default());

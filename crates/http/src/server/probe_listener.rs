@@ -130,7 +130,7 @@ impl ProbeListener {
         match self.node.get() {
             Some(dispatcher) => {
                 request.headers_mut().clear();
-                dispatcher.respond(client, false, RequestBody::of_http1(request)).await
+                dispatcher.respond(client.into(), false, RequestBody::of_http1(request)).await
             }
             None if is_below(request.uri().path(), &LIVENESS) => {
                 response::bytes(HeaderMap::new(), "text/plain", Bytes::from_static(b"ok\n"))

@@ -51,7 +51,7 @@ impl ConnectionRejector {
     pub(crate) async fn reject(&self, stream: Stream, client: SocketAddr) {
         // The semaphore is never closed, and there are as many connections as permits.
         let permit = Arc::clone(&self.permits).acquire_owned().await;
-        let Some(open) = self.connections.open() else { return };
+        let Some(open) = self.connections.open(|_max| client.into()) else { return };
         let (stage, stages) = watch::channel(ShutdownStage::Serving);
         let (waiting, active) = (Arc::clone(&self.waiting), self.active.subscribe());
         let responder = Responder::Rejection(RejectedConnection {
@@ -63,7 +63,7 @@ impl ConnectionRejector {
         let within = self.within;
         #[expect(clippy::disallowed_methods, reason = "a task for one connection")]
         mainstay_world::spawn(async move {
-            let serving = serve(responder, stream, client, open, stages);
+            let serving = serve(responder, stream, open, stages);
             let _in_time = mainstay_world::timeout(within, serving).await;
             drop(permit);
         });

@@ -1,6 +1,6 @@
 //! Serves the requests of a connection, whichever version of HTTP it speaks.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::{FutureExt as _, future::ready};
 use http::{
@@ -39,11 +39,12 @@ pub(super) enum Responder {
 /// The client of a connection, and who serves it.
 pub(super) struct ClientConnection {
     pub(super) responder: Responder,
-    pub(super) address: SocketAddr,
+
     pub(super) certified: Option<CertifiedClient>,
     pub(super) listener: ListenerKind,
     pub(super) open: OpenConnection,
-    /// Notified when a request was refused because the site is not the primary.
+    /// Notified when a request was refused because the site is not the primary, or because its
+    /// client has too many connections.
     pub(super) refused: Notify,
 }
 
@@ -77,7 +78,9 @@ impl ClientConnection {
                 match dispatcher.ports.admit(&request, arrival) {
                     Ok(Admission::Serve { cors_origin: origin }) => {
                         cors_origin = origin;
-                        dispatcher.respond(self.address, is_plain_loopback, request).right_future()
+                        dispatcher
+                            .respond(self.open.state.remote.clone(), is_plain_loopback, request)
+                            .right_future()
                     }
                     Ok(Admission::Preflight { origin }) => {
                         cors_origin = Some(origin);
@@ -97,7 +100,7 @@ impl ClientConnection {
             if let Some(origin) = cors_origin {
                 allow_origin(response.headers_mut(), origin);
             }
-            if drains.applies_to(&response) {
+            if drains.applies_to(&response) || self.open.state.remote.was_refused() {
                 if version <= Version::HTTP_11 {
                     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
                 } else {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{auth::AuthRefusal, query::QueryError};
+use crate::{auth::AuthRefusal, limits::LimitReached, query::QueryError};
 
 /// Why a command was refused. A refused command only advances the clock.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
@@ -111,7 +111,10 @@ pub enum Refusal {
         len: u64,
     },
     /// The table of idempotency keys has reached its share of the quota.
-    #[error("the table of idempotency keys is full; retry after {retry_after_ms} ms")]
+    #[error(
+        "this client's share of the table of idempotency keys is full, so nothing was done; send the \
+ write without a key, raise the setting idempotency_share_percent, or retry after {retry_after_ms} ms"
+    )]
     IdempotencyTableFull {
         /// The time until the oldest key expires, in milliseconds.
         retry_after_ms: u64,
@@ -175,6 +178,19 @@ pub enum Refusal {
     /// The data that a standby received does not reproduce the primary's state.
     #[error("the state does not have the hash that the primary recorded")]
     Diverged,
+    /// A transaction whose compares and reads cover too many keys.
+    #[error(
+        "the transaction would visit more than {limit} keys, which would hold up all other writes; \
+ nothing was done: compare and read narrower ranges, or read in a transaction that does not \
+ write"
+    )]
+    TooManyVisits {
+        /// Keys allowed.
+        limit: u64,
+    },
+    /// The user has reached a limit of one of its roles, or its share of the store.
+    #[error("{0}")]
+    LimitReached(Box<LimitReached>),
 }
 
 impl Refusal {
@@ -211,6 +227,8 @@ impl Refusal {
             | Self::NotPrimary
             | Self::SiteChanged
             | Self::Diverged
+            | Self::TooManyVisits { .. }
+            | Self::LimitReached(_)
             | Self::TooManySessions { .. }
             | Self::TooManyLeases { .. } => false,
         }

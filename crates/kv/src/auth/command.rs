@@ -1,10 +1,13 @@
 //! The commands that change users, roles and permissions, as they are stored in the log.
 
+use std::collections::BTreeMap;
+
+use mainstay_kv_types::limits::{LIMITS_FORMAT, RoleLimit};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     KeyRange, RangeEnd,
-    auth::{AUTH_FORMAT, AuthRefusal, NAME_LEN_MAX, Permission, RESERVED_PREFIX, Secret},
+    auth::{AUTH_FORMAT, AuthRefusal, NAME_LEN_MAX, Permission, RESERVED_PREFIX, ROOT, Secret},
 };
 
 /// A change of users, roles or permissions.
@@ -75,6 +78,16 @@ pub enum AuthCommand {
         /// The range.
         range: KeyRange,
     },
+    /// Changes some limits of a role, and leaves the others; needs format 8.
+    LimitRole {
+        /// The role.
+        role: String,
+        /// The new values; `None` removes a limit.
+        limits: BTreeMap<RoleLimit, Option<u64>>,
+    },
+    /// Changes some settings by which all nodes limit their clients; `None` removes one. Nodes
+    /// interpret them, and the store only keeps them. Needs format 8.
+    SetProtection(BTreeMap<String, Option<String>>),
 }
 
 impl AuthCommand {
@@ -84,6 +97,10 @@ impl AuthCommand {
             return Err(AuthRefusal::FormatTooOld { in_force: format });
         }
         match self {
+            Self::LimitRole { .. } | Self::SetProtection(_) if format < LIMITS_FORMAT => {
+                Err(AuthRefusal::LimitsNeedUpgrade { in_force: format })
+            }
+            Self::LimitRole { role, .. } if role == ROOT => Err(AuthRefusal::RootIsUnlimited),
             Self::AddUser { name, .. } if name.is_empty() => Err(AuthRefusal::UserNameEmpty),
             Self::AddRole { name } if name.is_empty() => Err(AuthRefusal::RoleNameEmpty),
             Self::AddUser { name, .. } | Self::AddRole { name } if name.len() > NAME_LEN_MAX => {

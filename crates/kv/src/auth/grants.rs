@@ -73,6 +73,17 @@ impl Grants {
         self.is_root || self.write.cover(key, &RangeEnd::Single)
     }
 
+    /// The ranges that the user may read, in order and without overlap.
+    #[must_use]
+    pub fn readable(&self) -> Vec<KeyRange> {
+        if self.is_root { vec![KeyRange::all()] } else { self.read.ranges() }
+    }
+
+    /// The ranges that the permissions allow to write, in order and without overlap.
+    pub(crate) fn writable(&self) -> Vec<KeyRange> {
+        self.write.ranges()
+    }
+
     /// Whether the user may read a key.
     #[must_use]
     pub fn may_read_key(&self, key: &[u8]) -> bool {
@@ -81,6 +92,14 @@ impl Grants {
 }
 
 impl MergedRanges {
+    fn ranges(&self) -> Vec<KeyRange> {
+        let range = |KeyInterval { start, end }| KeyRange {
+            start,
+            end: end.map_or(RangeEnd::Unbounded, RangeEnd::Before),
+        };
+        self.0.iter().cloned().map(range).collect()
+    }
+
     fn merged(mut spans: Vec<KeyInterval>) -> Self {
         spans.sort_unstable_by(|one, other| one.start.cmp(&other.start));
         let mut merged: Vec<KeyInterval> = Vec::new();

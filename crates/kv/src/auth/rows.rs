@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use mainstay_kv_types::limits::RoleLimits;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -33,8 +34,18 @@ pub(crate) enum AuthRow {
         subject: Subject,
         revision: u64,
     },
-    /// The last row; from snapshot format 6 on.
+    /// Follows the revocations; from snapshot format 6 on.
     Verifiers(Vec<TokenVerifier>),
+    /// The limits of a role that has any; from snapshot format 6 on.
+    Limits {
+        role: String,
+        limits: RoleLimits,
+    },
+    /// A stored setting of the nodes' protection; from snapshot format 6 on.
+    Protection {
+        key: String,
+        value: String,
+    },
 }
 
 /// Who has lost a right.
@@ -58,6 +69,8 @@ pub(crate) enum RowId {
     Role(String),
     Revocation(Subject),
     Verifiers,
+    Limits(String),
+    Protection(String),
 }
 
 impl AuthRow {
@@ -65,6 +78,8 @@ impl AuthRow {
         match self {
             Self::State { .. } => RowId::State,
             Self::Verifiers(_) => RowId::Verifiers,
+            Self::Limits { role, .. } => RowId::Limits(role.clone()),
+            Self::Protection { key, .. } => RowId::Protection(key.clone()),
             Self::User { name, .. } => RowId::User(name.clone()),
             Self::Role { name, .. } => RowId::Role(name.clone()),
             Self::Revocation { subject, .. } => RowId::Revocation(subject.clone()),

@@ -7,6 +7,7 @@ pub(super) mod changes;
 
 use std::collections::BTreeSet;
 
+use mainstay_kv_types::limits::RoleLimits;
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
 
 use crate::{
@@ -31,6 +32,9 @@ pub struct Auth {
     roles: RedBlackTreeMapSync<String, Vec<Permission>>,
     /// The auth revision at which each subject last lost a right.
     revocations: RedBlackTreeMapSync<Subject, u64>,
+    /// The limits of the roles that have any.
+    limits: RedBlackTreeMapSync<String, RoleLimits>,
+    protection: RedBlackTreeMapSync<String, String>,
     /// Each role with each user that has it. It is derived from `users`.
     holders: RedBlackTreeSetSync<(String, String)>,
 }
@@ -53,6 +57,8 @@ impl Default for Auth {
             users: RedBlackTreeMapSync::new_sync(),
             roles: RedBlackTreeMapSync::new_sync(),
             revocations: RedBlackTreeMapSync::new_sync(),
+            limits: RedBlackTreeMapSync::new_sync(),
+            protection: RedBlackTreeMapSync::new_sync(),
             holders: RedBlackTreeSetSync::new_sync(),
         }
     }
@@ -133,6 +139,48 @@ impl Auth {
         self.roles.iter().map(|(name, permissions)| (name.as_str(), permissions.as_slice()))
     }
 
+    /// The roles that have limits, by name.
+    pub fn limited_roles(&self) -> impl Iterator<Item = (&str, &RoleLimits)> {
+        self.limits.iter().map(|(role, limits)| (role.as_str(), limits))
+    }
+
+    /// The limits of a role; `None` if it has none.
+    #[must_use]
+    pub fn role_limits(&self, role: &str) -> Option<&RoleLimits> {
+        self.limits.get(role)
+    }
+
+    /// The limits that apply to `user`, each with its role. None applies to root, or while
+    /// authentication is disabled.
+    pub fn limits_of(&self, user: &str) -> impl Iterator<Item = (&str, &RoleLimits)> + use<'_> {
+        let user =
+            (self.enabled && !self.limits.is_empty()).then(|| self.users.get(user)).flatten();
+        let roles = user.filter(|user| !user.has_role(ROOT)).into_iter().flat_map(User::roles);
+        roles.filter_map(|role| Some((role, self.limits.get(role)?)))
+    }
+
+    /// The users that have `role`, by name.
+    pub fn holders<'a>(&'a self, role: &'a str) -> impl Iterator<Item = &'a str> {
+        let from_role = self.holders.range((role.to_owned(), String::new())..);
+        from_role.take_while(move |(held, _user)| held == role).map(|(_role, user)| user.as_str())
+    }
+
+    /// Whether `user` has the role `root`.
+    #[must_use]
+    pub fn is_root(&self, user: &str) -> bool {
+        self.users.get(user).is_some_and(|user| user.has_role(ROOT))
+    }
+
+    /// The stored settings by which nodes limit their clients.
+    pub fn protection(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.protection.iter().map(|(key, value)| (key.as_str(), value.as_str()))
+    }
+
+    /// Whether any limits are stored, which an older snapshot format cannot express.
+    pub(crate) fn has_limits(&self) -> bool {
+        !self.limits.is_empty() || !self.protection.is_empty()
+    }
+
     /// What a user may do; `None` if it does not exist.
     #[must_use]
     pub fn grants(&self, user: &str) -> Option<Grants> {
@@ -156,6 +204,9 @@ impl Auth {
         let in_users = skipped.saturating_sub(1);
         let in_roles = in_users.saturating_sub(self.users.size());
         let in_revocations = in_roles.saturating_sub(self.roles.size());
+        let in_verifiers = in_revocations.saturating_sub(self.revocations.size());
+        let in_limits = in_verifiers.saturating_sub(self.verifiers.is_some().into());
+        let in_protection = in_limits.saturating_sub(self.limits.size());
         let state = (skipped == 0).then_some(RowId::State);
         let users = self.users.keys().skip(in_users).cloned().map(RowId::User);
         let roles = self.roles.keys().skip(in_roles).cloned().map(RowId::Role);
@@ -166,7 +217,9 @@ impl Auth {
             .chain(users)
             .chain(roles)
             .chain(revocations)
-            .chain((in_revocations <= self.revocations.size()).then_some(RowId::Verifiers))
+            .chain((in_verifiers == 0).then_some(RowId::Verifiers))
+            .chain(self.limits.keys().skip(in_limits).cloned().map(RowId::Limits))
+            .chain(self.protection.keys().skip(in_protection).cloned().map(RowId::Protection))
             .filter_map(|id| self.row(&id))
     }
 
@@ -179,6 +232,13 @@ impl Auth {
                 token_key: self.token_key.clone(),
             }),
             RowId::Verifiers => self.verifiers.clone().map(AuthRow::Verifiers),
+            RowId::Limits(role) => {
+                Some(AuthRow::Limits { role: role.clone(), limits: self.limits.get(role)?.clone() })
+            }
+            RowId::Protection(key) => Some(AuthRow::Protection {
+                key: key.clone(),
+                value: self.protection.get(key)?.clone(),
+            }),
             RowId::User(name) => {
                 let User { password, login_revision, roles } = self.users.get(name)?.clone();
                 Some(AuthRow::User { name: name.clone(), password, login_revision, roles })
@@ -215,6 +275,8 @@ impl Auth {
             }
             AuthRow::Role { name, permissions } => self.roles.insert_mut(name, permissions),
             AuthRow::Verifiers(keys) => self.verifiers = Some(keys),
+            AuthRow::Limits { role, limits } => self.limits.insert_mut(role, limits),
+            AuthRow::Protection { key, value } => self.protection.insert_mut(key, value),
             AuthRow::Revocation { subject, revision } => {
                 self.revocations.insert_mut(subject, revision);
             }

@@ -134,7 +134,7 @@ impl Proposal {
             | Command::Import(_) => true,
             Command::Configure(_) => self.principal != Self::SYSTEM,
             Command::Site(command) => {
-                matches!(**command, SiteCommand::ChangeSettings(_))
+                matches!(**command, SiteCommand::ChangeSettings(_) | SiteCommand::ExpireLeasesOf(_))
                     && self.principal != Self::SYSTEM
             }
             Command::Tick

@@ -21,7 +21,7 @@ use crate::{
 };
 
 /// The work done for compaction with an ordinary entry, in [`cost`] units.
-const ENTRY_BUDGET: u64 = 64;
+pub(crate) const ENTRY_BUDGET: u64 = 64;
 
 /// The work done for compaction with a tick, which has little else to do.
 const TICK_BUDGET: u64 = 4_096;

@@ -2,8 +2,8 @@
 //!
 //! A key is scoped to its user. Its outcome is kept for the time in the settings, measured on the
 //! replicated clock from the first application. Older outcomes are ignored at once and removed a
-//! little later. When the table has reached its share of the quota, new keys are refused; outcomes
-//! are never dropped early.
+//! little later. When a user has reached its share of the table, its new keys are refused;
+//! outcomes are never dropped early.
 //!
 //! Rows are immutable and ordered by sequence, and so also by age. A snapshot walk can therefore
 //! read them in place; rows that are removed meanwhile are retained for it.
@@ -15,6 +15,7 @@ use crate::{
     outcome::Applied,
     session::cached_outcome::{CachedOutcome, OutcomeDigest},
     state_hash::{HashedRowKind, RowHasher, StateHash},
+    user_totals::UserTotals,
 };
 
 /// The longest idempotency key in bytes.
@@ -36,6 +37,7 @@ pub(crate) struct IdempotencyTable {
     by_key: BTreeMap<Key, u64>,
     bytes: u64,
     hash: StateHash,
+    pub(crate) bytes_by_user: UserTotals,
     /// The running walk reads rows below this sequence.
     pinned_end: u64,
     /// Removed rows that the walk still reads.
@@ -134,6 +136,7 @@ impl IdempotencyTable {
         let bytes = digest.bytes + key.len() as u64;
         let hash = row_hash(&key, applied_ms, digest.digest);
         self.bytes += bytes;
+        self.bytes_by_user.add(user_of(&key).unwrap_or_default(), bytes);
         self.hash += hash;
         self.rows.insert(sequence, IdempotencyEntry { key, applied_ms, kept, bytes, hash });
         Some(())
@@ -233,6 +236,7 @@ impl IdempotencyTable {
     fn remove_row(&mut self, sequence: u64) {
         let row = self.rows.remove(&sequence).expect("a key leads to a row");
         self.bytes -= row.bytes;
+        self.bytes_by_user.subtract(user_of(&row.key).unwrap_or_default(), row.bytes);
         self.hash -= row.hash;
         if sequence < self.pinned_end {
             self.retained.insert(sequence, row);

@@ -68,6 +68,10 @@ pub enum SiteCommand {
     },
     /// Makes both sites accept the tokens that this public key verifies; needs format 8.
     AddTokenVerifier(TokenVerifier),
+    /// Lets up to [`ENDED_LEASES_MAX`](crate::ENDED_LEASES_MAX) leases of this user expire, so that
+    /// the next entries end them; needs format 8. The outcome is `LeaseRevoked` with the number of
+    /// leases.
+    ExpireLeasesOf(String),
 }
 
 /// A change of role or chain; made by [`Site::change`](crate::Site::change).

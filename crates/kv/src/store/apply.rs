@@ -4,19 +4,20 @@
 //! clock, end due leases and sessions, free a bounded number of compacted versions, serve a
 //! repeated request from the session or idempotency table, and otherwise run the command.
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
 
 use bytes::Bytes;
 
 use crate::{
     Origin, Settings, TOKEN_VERIFIERS_FORMAT,
-    auth::TokenKeyChange,
-    auth::{REVOCATIONS_FORMAT, ROOT},
+    auth::REVOCATIONS_FORMAT,
+    auth::{AuthCommand, TokenKeyChange},
     command::{
         Command,
         envelope::{Envelope, Proposal},
     },
     lease::{self, LeaseOwner},
+    limits::LIMITS_FORMAT,
     mvcc::compaction::sweep_budget,
     outcome::{Applied, KeepAlive, Outcome, Refusal},
     pair::PAIR_FORMAT,
@@ -161,7 +162,7 @@ impl Store {
         if let Some(applied) = self.repeat_across_auth_switch(principal, key, request) {
             return applied;
         }
-        if self.idempotency.bytes() >= self.settings.idempotency_bytes_max() {
+        if !self.has_room_for_key(principal, &command) {
             let oldest_ms = self.idempotency.first_applied_ms().unwrap_or(self.clock_ms);
             let retry_after_ms =
                 oldest_ms.saturating_add(ttl_ms).saturating_sub(self.clock_ms).max(1);
@@ -214,6 +215,7 @@ impl Store {
 
     fn outcome(&mut self, principal: &str, command: Command) -> Result<Outcome, Refusal> {
         self.admit(&command)?;
+        self.check_limits(principal, &command)?;
         match command {
             Command::Tick => Ok(Outcome::Ticked),
             Command::Put(put) => {
@@ -231,7 +233,10 @@ impl Store {
                 Ok(Outcome::Deleted(outcome))
             }
             Command::Txn(txn) => {
-                let choices = self.check().txn(&txn)?;
+                let check = self.check();
+                let (choices, steps) = (check.txn(&txn), check.steps.get());
+                self.visited_steps += steps;
+                let choices = choices?;
                 let mut write_txn = self.keyspace.begin();
                 let outcome = self.executor().txn(&mut write_txn, txn, &mut choices.into_iter());
                 self.keyspace.end(write_txn);
@@ -271,7 +276,17 @@ impl Store {
             }
             Command::Import(step) => self.import(step),
             Command::Auth(command) => {
+                let changes_ranges = matches!(
+                    command,
+                    AuthCommand::LimitRole { .. }
+                        | AuthCommand::DeleteRole { .. }
+                        | AuthCommand::GrantPermission { .. }
+                        | AuthCommand::RevokePermission { .. }
+                );
                 let auth_revision = self.auth.run(command, self.settings.format)?;
+                if changes_ranges {
+                    self.track_limited_roles();
+                }
                 Ok(Outcome::AuthChanged { auth_revision })
             }
             Command::Site(command) => self.run_site_in_sequence(*command),
@@ -285,10 +300,11 @@ impl Store {
         let has_checksum = auth.is_enabled() && format == lease::CHECKSUM_FORMAT;
         let ids = lease::id_choices(self.lease_id_seed(), has_checksum.then_some(principal));
         let id = self.leases.grant(id, ttl_ms, self.clock_ms, ids)?;
-        // A user with the role `root` may use every lease anyway.
+        // Root may use every lease anyway, so its leases need an owner only to be counted.
         let has_owner = auth.is_enabled()
             && format >= REVOCATIONS_FORMAT
-            && auth.user(principal).is_some_and(|user| !user.has_role(ROOT));
+            && auth.user(principal).is_some()
+            && (format >= LIMITS_FORMAT || !auth.is_root(principal));
         if has_owner {
             let owner = LeaseOwner { user: principal.into(), auth_revision: auth.revision() };
             self.leases.set_owner(id, owner).expect("the lease is new");
@@ -331,6 +347,7 @@ impl Store {
             space: self.space(),
             values,
             ending: BTreeMap::new(),
+            steps: Cell::new(0),
         }
     }
 

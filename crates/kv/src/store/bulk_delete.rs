@@ -9,7 +9,10 @@ use crate::{
     key::Key,
     mvcc::bulk_delete::{BulkDelete, KeysToDelete},
     outcome::Applied,
-    store::{ENDED_LEASES_MAX, Store, txn::collect_path},
+    store::{
+        ENDED_LEASES_MAX, Store,
+        txn::{collect_path, visits::are_disjoint},
+    },
     version_log::{
         value::ValueAccess,
         version::{Version, VersionPosition, VersionRef},
@@ -103,8 +106,10 @@ impl Store {
                 steps.push_back(WriteStep::Large(KeysToDelete::Lease(*id)));
             }
             // Expiring leases may change which branch the transaction takes.
-            Command::Txn(txn) if writes == 0 && self.deletes_many(txn, small_max) => {
-                steps.extend(self.txn_steps(txn, small_max)?);
+            Command::Txn(txn)
+                if deletes_a_range(txn) && (writes == 0 || is_lone_operation(txn)) =>
+            {
+                steps.extend(self.txn_steps(txn, small_max).unwrap_or_default());
             }
             _ => {}
         }
@@ -190,15 +195,6 @@ impl Store {
             && self.keyspace.references(range, None).nth(small_max).is_some()
     }
 
-    /// Whether either branch of a transaction may delete many keys at once.
-    fn deletes_many(&self, txn: &Txn, small_max: usize) -> bool {
-        txn.success.iter().chain(&txn.failure).any(|operation| match operation {
-            Operation::Delete(delete) => self.is_large(&delete.range, small_max),
-            Operation::Txn(nested) => self.deletes_many(nested, small_max),
-            Operation::Range(_) | Operation::Put(_) => false,
-        })
-    }
-
     /// The writes of a transaction; `None` if it will be refused or cannot be prepared.
     fn txn_steps(&self, txn: &Txn, small_max: usize) -> Option<Vec<WriteStep>> {
         let check = self.check_with(ValueAccess::recording(&self.provided));
@@ -207,14 +203,17 @@ impl Store {
         let mut path = Vec::new();
         collect_path(txn, &mut choices.into_iter(), &mut path);
         let mut ranges: Vec<&KeyRange> = Vec::new();
+        let mut small_left = small_max;
         let steps = path.into_iter().filter_map(|operation| match operation {
             Operation::Put(_) => Some(WriteStep::Small(1)),
             Operation::Delete(Delete { range, .. }) => {
                 ranges.push(range);
-                Some(if self.is_large(range, small_max) {
+                Some(if self.is_large(range, small_left) {
                     WriteStep::Large(KeysToDelete::Range(range.clone()))
                 } else {
-                    small_writes(self.keyspace.references(range, None).count())
+                    let keys = self.keyspace.references(range, None).count();
+                    small_left = small_left.saturating_sub(keys);
+                    small_writes(keys)
                 })
             }
             Operation::Range(_) | Operation::Txn(_) => None,
@@ -273,16 +272,19 @@ impl Store {
     }
 }
 
-fn small_writes(count: usize) -> WriteStep {
-    WriteStep::Small(u32::try_from(count).expect("they are few"))
+/// Whether either branch of a transaction deletes more than a single key.
+fn deletes_a_range(txn: &Txn) -> bool {
+    txn.success.iter().chain(&txn.failure).any(|operation| match operation {
+        Operation::Delete(delete) => delete.range.end != RangeEnd::Single,
+        Operation::Txn(nested) => deletes_a_range(nested),
+        Operation::Range(_) | Operation::Put(_) => false,
+    })
 }
 
-/// Whether no two of the ranges overlap.
-fn are_disjoint(mut ranges: Vec<&KeyRange>) -> bool {
-    ranges.sort_unstable_by(|one, other| one.start.cmp(&other.start));
-    ranges.is_sorted_by(|one, next| match &one.end {
-        RangeEnd::Single => one.start < next.start,
-        RangeEnd::Before(end) => *end <= next.start || *end <= one.start,
-        RangeEnd::Unbounded => false,
-    })
+const fn is_lone_operation(txn: &Txn) -> bool {
+    txn.compares.is_empty() && matches!(txn.success.as_slice(), [Operation::Delete(_)])
+}
+
+fn small_writes(count: usize) -> WriteStep {
+    WriteStep::Small(u32::try_from(count).expect("they are few"))
 }

@@ -7,11 +7,17 @@
 use crate::{
     KeyRange,
     cold::{LoadedValues, MissingValues, StoredRange},
-    command::{Command, Txn},
+    command::{Command, Compare, Txn},
     mvcc::{changes::PartlyReadRevision, range::CountMode, stored_changes::StoredChanges},
     outcome::{Outcome, Refusal, TxnOutcome},
     query::{QueryError, RangeOutcome, RangeQuery},
-    store::Store,
+    store::{
+        Store,
+        txn::{
+            ComparedPart,
+            visits::{Purpose, VisitCounter},
+        },
+    },
     version_log::value::ValueAccess,
 };
 
@@ -41,6 +47,31 @@ impl Store {
     ) -> Result<Result<TxnOutcome, Refusal>, MissingValues> {
         let check = self.check_with(ValueAccess::recording(loaded));
         let found = self.read_checked(txn, &check);
+        check.values.finish(found)
+    }
+
+    /// About how many keys the compares and reads of `txn` visit; `None` if that is more than
+    /// `keys_max`. Finding it out takes no longer than visiting that many.
+    #[must_use]
+    pub fn visits_of(&self, txn: &Txn, keys_max: u64) -> Option<u64> {
+        let check = self.check();
+        let mut counter = VisitCounter::new(&check, Purpose::Probe(keys_max));
+        counter.count_reads(txn).ok().map(|()| counter.visits())
+    }
+
+    /// Evaluates `compare` at `revision` for as many keys and bytes as `slice` allows.
+    ///
+    /// # Errors
+    /// The cold values that it needs in addition to the `loaded` ones.
+    pub fn compare_with(
+        &self,
+        compare: &Compare,
+        revision: u64,
+        slice: (usize, usize),
+        loaded: &LoadedValues,
+    ) -> Result<Result<ComparedPart, QueryError>, MissingValues> {
+        let check = self.check_with(ValueAccess::recording(loaded));
+        let found = check.compare_part(compare, revision, slice);
         check.values.finish(found)
     }
 

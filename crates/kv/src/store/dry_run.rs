@@ -64,6 +64,9 @@ impl Store {
             Command::Site(command) if matches!(**command, SiteCommand::ChangeSettings(_)) => {
                 Outcome::Configured
             }
+            Command::Site(command) if let SiteCommand::ExpireLeasesOf(user) = &**command => {
+                Outcome::LeaseRevoked { deleted: self.leases.count_of(user) }
+            }
             Command::Import(step) => {
                 self.check_import(step)?;
                 Outcome::Imported { keys: self.key_count(), leases: self.lease_count() }

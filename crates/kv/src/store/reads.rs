@@ -106,12 +106,18 @@ impl Store {
     /// The lease with this id, if it exists.
     #[must_use]
     pub fn lease(&self, id: u64) -> Option<LeaseView> {
-        let mut view = self.leases.view(id, self.clock_ms)?;
+        let mut view = self.leases.view(id, self.clock_ms, usize::MAX)?;
         if self.deletions.has_keys_to_detach() {
             let has = |key: &Bytes| self.keyspace.get(key).is_some_and(|pair| pair.lease == id);
             view.keys.retain(has);
         }
         Some(view)
+    }
+
+    /// The same without its keys.
+    #[must_use]
+    pub fn lease_without_keys(&self, id: u64) -> Option<LeaseView> {
+        self.leases.view(id, self.clock_ms, 0)
     }
 
     /// The keys of a lease, in order; none if it does not exist.
@@ -155,6 +161,15 @@ impl Store {
     /// just have been deleted.
     pub fn lock_keys(&self, range: &KeyRange) -> impl Iterator<Item = &[u8]> {
         self.leases.locks.keys_in(range)
+    }
+
+    /// The ids from `first` on, ascending: of all leases, or of those that `user` has granted.
+    pub fn lease_ids_from(
+        &self,
+        first: u64,
+        user: Option<&str>,
+    ) -> impl Iterator<Item = u64> + use<'_> {
+        self.leases.ids_from(first, user)
     }
 
     /// The ids of all leases, ascending.

@@ -16,7 +16,7 @@ use crate::{
     pair::{PAIR_FORMAT, Pair},
     site::{Site, SiteChange, SiteCommand, SiteEvent, SiteLogPosition, SiteRole},
     state_hash::{HashedRowKind, RowHasher, StateHash},
-    store::Store,
+    store::{ENDED_LEASES_MAX, Store},
 };
 
 /// The maximum number of events that are kept.
@@ -121,6 +121,10 @@ impl Store {
                     .ok_or(Refusal::LeaseNotFound { id })?;
                 return Ok(Outcome::LeaseGranted { id, ttl_ms });
             }
+            SiteCommand::ExpireLeasesOf(user) => {
+                let deleted = self.leases.expire_of(&user, self.clock_ms, ENDED_LEASES_MAX);
+                return Ok(Outcome::LeaseRevoked { deleted });
+            }
             command if self.site.is_primary() => return self.run_site(command),
             _ => return Err(Refusal::Unsupported),
         }
@@ -157,6 +161,7 @@ impl Store {
             | SiteCommand::RecordLoss(_)
             | SiteCommand::ExtendLease { .. }
             | SiteCommand::AddTokenVerifier(_)
+            | SiteCommand::ExpireLeasesOf(_)
             | SiteCommand::ChangePair { .. } => return Err(Refusal::NotPrimary),
             SiteCommand::Checkpoint { epoch, segment, sequence, hash }
                 if self.is(SiteRole::Standby, epoch)

@@ -51,8 +51,8 @@ const AUTH_FORMAT: u16 = 3;
 /// owners of leases.
 const PAIR_FORMAT: u16 = 4;
 
-/// The format of a snapshot with revocations or owners of leases, and without an origin or verifiers of
-/// tokens.
+/// The format of a snapshot with revocations or owners of leases, and without an origin, verifiers
+/// of tokens or limits.
 const OWNERS_FORMAT: u16 = 5;
 
 /// By this factor, the logical bytes of a chunk with cold values may exceed its budget. They bound
@@ -236,7 +236,10 @@ impl Store {
 
     /// The oldest format that has everything in the present state.
     fn snapshot_format(&self) -> u16 {
-        if self.origin.is_some() || self.auth().token_verifiers().is_some() {
+        if self.origin.is_some()
+            || self.auth().token_verifiers().is_some()
+            || self.auth().has_limits()
+        {
             SNAPSHOT_FORMAT
         } else if self.auth().has_revocations() || self.leases.owners().next().is_some() {
             OWNERS_FORMAT

@@ -9,8 +9,11 @@
 //! 3. Run: the operations of the path, in order; reads of the present see earlier writes.
 
 mod cold_values;
+pub(crate) mod visits;
 
-use std::collections::BTreeMap;
+use std::{cell::Cell, collections::BTreeMap};
+
+use self::visits::{Purpose, VisitCounter};
 
 use crate::{
     KeyRange, RangeEnd, Settings,
@@ -37,6 +40,19 @@ use crate::{
 /// limited read of it returns.
 pub const OUTCOME_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
+/// What a compare says of the first keys of its range.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ComparedPart {
+    /// The range has no keys. The flag says whether the compare holds for a missing key.
+    Empty(bool),
+    /// It holds for all keys.
+    Holds,
+    /// It holds up to this key, and the others were not read.
+    HoldsUpTo(bytes::Bytes),
+    /// It does not hold for a key.
+    Fails,
+}
+
 /// The state that checks read.
 pub(crate) struct TxnChecker<'a> {
     pub(crate) keyspace: &'a Keyspace,
@@ -48,6 +64,8 @@ pub(crate) struct TxnChecker<'a> {
     /// To foresee what an entry needs: the leases that end before its command runs, each with the
     /// revision that deletes its keys. Otherwise empty.
     pub(crate) ending: BTreeMap<u64, u64>,
+    /// The steps in the index that were counted for the transactions checked so far.
+    pub(crate) steps: Cell<u64>,
 }
 
 /// The state that commands change.
@@ -78,11 +96,14 @@ impl TxnChecker<'_> {
 
     /// Chooses the path of a transaction and checks the operations on it.
     pub(crate) fn txn(&self, txn: &Txn) -> Result<BranchChoices, Refusal> {
+        let mut visits = VisitCounter::new(self, Purpose::Rule);
+        visits.count_reads(txn)?;
         self.check_compared(txn)?;
         let mut choices = Vec::with_capacity(1);
         self.choose(txn, &mut choices);
         let mut path = Vec::new();
         collect_path(txn, &mut choices.iter().copied(), &mut path);
+        visits.count_deletions(&path)?;
         let mut grows = false;
         for operation in &path {
             match operation {
@@ -168,6 +189,35 @@ impl TxnChecker<'_> {
             return holds_for(compare, None, &self.values);
         }
         present.all(|version| holds_for(compare, Some(version), &self.values))
+    }
+
+    /// Evaluates `compare` at `revision` for the first keys of its range: at most `keys_max`, and
+    /// no further once their values have `bytes_max`.
+    pub(crate) fn compare_part(
+        &self,
+        compare: &Compare,
+        revision: u64,
+        (keys_max, bytes_max): (usize, usize),
+    ) -> Result<ComparedPart, QueryError> {
+        let ordinals = self.keyspace.references(&compare.range, self.keyspace.end_of(revision)?);
+        let (mut part, mut bytes) =
+            (ComparedPart::Empty(holds_for(compare, None, &self.values)), 0);
+        for (version, number) in
+            ordinals.filter_map(|ordinal| self.keyspace.log.get(ordinal)).zip(1..)
+        {
+            // A value that is missing compares as empty. Going on finds the other missing ones.
+            if !holds_for(compare, Some(version), &self.values) && !self.values.has_missing() {
+                return Ok(ComparedPart::Fails);
+            }
+            if matches!(compare.operand, Operand::Value(_)) {
+                bytes += version.value.len();
+            }
+            if compare.range.end != RangeEnd::Single && (number >= keys_max || bytes >= bytes_max) {
+                return Ok(ComparedPart::HoldsUpTo(version.key.to_bytes()));
+            }
+            part = ComparedPart::Holds;
+        }
+        Ok(part)
     }
 
     /// Checks that the result of the path stays within [`OUTCOME_BYTES_MAX`].
@@ -320,7 +370,8 @@ impl TxnChecker<'_> {
         let present = || self.keyspace.present(&delete.range);
         let previous =
             delete.want_previous.then(|| present().map(|it| it.pair(&self.values)).collect());
-        DeleteOutcome { deleted: present().count() as u64, previous: previous.unwrap_or_default() }
+        let deleted = self.keyspace.references(&delete.range, None).count() as u64;
+        DeleteOutcome { deleted, previous: previous.unwrap_or_default() }
     }
 }
 

@@ -84,7 +84,7 @@ pub(crate) fn guarded() -> TestStore {
 }
 
 /// Applies a command that was checked for `principal` at an auth revision.
-fn apply_as(
+pub(crate) fn apply_as(
     harness: &mut TestStore,
     (principal, auth_revision): (&str, u64),
     origin: Origin,

@@ -7,6 +7,7 @@ use mainstay_kv::{
     Settings, SiteCommand, SortOrder, SortTarget, Store, StoreRestorer, TOKEN_VERIFIERS_FORMAT,
     Txn,
     auth::{KeyAccess, Permission},
+    limits::{LIMITS_FORMAT, RoleLimit},
 };
 
 use crate::{
@@ -110,6 +111,7 @@ fn commands() -> Vec<(Command, &'static str)> {
             "0c030402016b0000050000000000090000",
         ),
         (Command::Import(Import::End { after_revision: 4, revision: 9 }), "0c040409"),
+        (Command::Site(Box::new(SiteCommand::ExpireLeasesOf("ann".to_owned()))), "0e0a03616e6e"),
     ]
 }
 
@@ -141,6 +143,22 @@ fn auth_commands() -> Vec<(AuthCommand, &'static str)> {
         (permit(KeyAccess::Write), "0d090172016b0001"),
         (permit(KeyAccess::ReadWrite), "0d090172016b0002"),
         (AuthCommand::RevokePermission { role: role(), range: range() }, "0d0a0172016b00"),
+        (
+            AuthCommand::LimitRole {
+                role: role(),
+                limits: RoleLimit::ALL
+                    .into_iter()
+                    .zip([Some(9), Some(0), None, Some(3), Some(4)])
+                    .collect(),
+            },
+            "0d0b0172050001090101000200030103040104",
+        ),
+        (
+            AuthCommand::SetProtection(
+                [("a".to_owned(), Some("1".to_owned())), ("b".to_owned(), None)].into(),
+            ),
+            "0d0c020161010131016200",
+        ),
     ]
 }
 
@@ -257,6 +275,23 @@ fn golden_bytes_of_a_snapshot_with_an_origin_and_a_key_that_verifies_tokens() {
         "fbf87339020000000f0a00000001020103040501060a01",
         "f1f3e967030000000807000000000107036b6579150000000103616e6e0104686173680401076c657474657273130000000104726f6f74010468617368020104726f6f741000000002076c657474657273010161010163022200000004010707070707070707070707070707070707070707070707070707070707070707",
         "6d2f96830400000006",
+    ];
+    check_snapshot(harness.store, &golden);
+}
+
+#[test]
+fn golden_bytes_of_a_snapshot_with_limits() {
+    let mut harness = guarded();
+    harness.done(Command::RaiseFormat { format: LIMITS_FORMAT });
+    let limits = [(RoleLimit::Space, Some(9))].into();
+    harness.done(Command::Auth(AuthCommand::LimitRole { role: "letters".to_owned(), limits }));
+    harness.done(Command::Auth(AuthCommand::SetProtection(
+        [("client_rate".to_owned(), Some("7".to_owned()))].into(),
+    )));
+    let golden = [
+        "9d6f27c700000000004b000000060b010000000008fd000000000200000050fb0020fc0000180080fbe803fcc0270900fce09304000a3296fb2c01000001fb1027fcc027090000fe3d65d1a3b5d0f217c1f0f96c080b4baa",
+        "fa54fba9010000000807000000000109036b6579150000000103616e6e0104686173680401076c657474657273130000000104726f6f74010468617368020104726f6f741000000002076c65747465727301016101016302030000000300070200000004000c00000005076c6574746572730100090f000000060b636c69656e745f726174650137",
+        "854ef1130200000006",
     ];
     check_snapshot(harness.store, &golden);
 }

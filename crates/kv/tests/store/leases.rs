@@ -101,7 +101,13 @@ fn a_lease_ends_at_its_deadline_unless_it_is_kept_alive_before() {
     harness.tick_at(4_999);
     assert_eq!(
         harness.store.lease(1),
-        Some(LeaseView { id: 1, ttl_ms: 5_000, remaining_ms: 1, keys: vec![bytes("k")] })
+        Some(LeaseView {
+            user: None,
+            id: 1,
+            ttl_ms: 5_000,
+            remaining_ms: 1,
+            keys: vec![bytes("k")]
+        })
     );
     assert_eq!(keep_alive(&mut harness, &[1, 2, 1]), [Some(5_000), None, Some(5_000)]);
     assert_eq!(harness.store.next_deadline_ms(), Some(9_999));

@@ -13,6 +13,7 @@ mod history_walks;
 mod idempotency;
 mod imports;
 mod leases;
+mod limits;
 mod model;
 mod pair;
 mod quota;

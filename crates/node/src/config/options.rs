@@ -266,8 +266,8 @@ option_group! {
         pub runtime: Option<RuntimeKind>,
         /// Limits against overload, as in `client_rate=1000` [default: each key has its own]
         ///
-        /// In the file also a table `[protection]` at its end. Sources are merged key by key. See
-        /// docs/guides/protection.md.
+        /// In the file also a table `[protection]` at its end. Sources are merged key by key.
+        /// Settings that the cluster stores take precedence. See docs/reference/limits.md.
         #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
         pub protection: Option<Vec<String>>,
         /// Several listeners, and Unix sockets.

@@ -9,9 +9,16 @@ fn what_can_be_put_can_be_read_and_sent_back_unchanged() {
     with_node(async |node| {
         node.put("/v1/kv/a", "1").await;
         // The body of a lock's `PUT` is only the caller's value, a password cannot be read, and the
-        // limits of all members are read for each member.
-        let exceptions =
-            ["acquireLock", "putUser", "addRole", "grantRole", "changeClusterProtection"];
+        // limits of all members are read for each member, and those of a role with the role.
+        let exceptions = [
+            "acquireLock",
+            "putUser",
+            "addRole",
+            "grantRole",
+            "limitRole",
+            "changeClusterProtection",
+            "storeProtection",
+        ];
         let is_stored = |it: &&Operation| it.method == "PUT" && !exceptions.contains(&&*it.id);
         for operation in Operation::all().iter().filter(is_stored) {
             let path = operation.template.replace("{key}", "a");

@@ -20,7 +20,7 @@ const IDENTITIES: [&[(&str, &str)]; 2] =
     [&[("Idempotency-Key", "k")], &[("Mainstay-Session", "1"), ("Mainstay-Session-Number", "1")]];
 
 /// Requests that succeed in this order, for each operation that recognises a repetition.
-const REPEATABLE: [(&str, &str, &str); 27] = [
+const REPEATABLE: [(&str, &str, &str); 29] = [
     ("import", "/v1/cluster/import", r#"{"begin":{"source":7}}"#),
     ("import", "/v1/cluster/import", r#"{"end":{"after_revision":1,"revision":1}}"#),
     ("acquireLock", "/v1/locks/q?ttl_ms=600000", ""),
@@ -41,6 +41,8 @@ const REPEATABLE: [(&str, &str, &str); 27] = [
     ("putUser", "/v1/auth/users/root", r#"{"password":"secret"}"#),
     ("addRole", "/v1/auth/roles/app", ""),
     ("grantRole", "/v1/auth/users/ann/roles/app", ""),
+    ("limitRole", "/v1/auth/roles/app/limits", r#"{"space":"1MiB"}"#),
+    ("storeProtection", "/v1/cluster/protection/stored", r#"{"settings":{"client_rate":3000}}"#),
     (
         "grantPermission",
         "/v1/auth/roles/app/permissions",

@@ -120,41 +120,40 @@ impl Net for FewConnections {
     }
 }
 
-/// Opens connections up to the limit. Each has been served, so that none counts as silent.
-async fn fill(node: &Node) -> Vec<Stream> {
-    let mut streams = Vec::new();
-    node.until("no place is left", async |node| {
-        let mut stream = connect(node).await;
-        stream.write_all(b"OPTIONS /v1/kv/a HTTP/1.1\r\nhost: node\r\n\r\n").await.expect("writes");
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.expect("gets a response"));
-        }
-        streams.extend(head.starts_with(b"HTTP/1.1 204").then_some(stream));
-        streams.len() == FEW
-    })
-    .await;
-    streams
+/// Writes a key over `stream`, and returns the response up to the end of its document.
+async fn put(stream: &mut Stream) -> String {
+    let put = b"PUT /v1/kv/a HTTP/1.1\r\nhost: node\r\ncontent-length: 1\r\n\r\n1";
+    stream.write_all(put).await.expect("writes");
+    let mut response = Vec::new();
+    while !response.ends_with(b"}") {
+        response.push(stream.read_u8().await.expect("gets a response"));
+    }
+    String::from_utf8(response).expect("is text")
 }
 
 #[test]
-fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
+fn a_client_beyond_its_share_gets_an_error_and_its_other_connections_continue() {
     with_node_on_net(Arc::new(FewConnections), async |node| {
-        let mut others = fill(&node).await;
-        let mut kept = others.pop().expect("there are some");
-        let refused = node.get("/v1/cluster").await;
-        assert_eq!((refused.status.as_u16(), refused.code().as_str()), (503, "overloaded"));
-        let detail = refused.json()["detail"].as_str().expect("is text").to_owned();
-        assert!(detail.contains("4 connections") && detail.contains("ulimit -n"), "{detail}");
+        let mut kept = Vec::new();
+        node.until("the client has its share", async |node| {
+            let mut stream = connect(node).await;
+            kept.extend(put(&mut stream).await.starts_with("HTTP/1.1 200").then_some(stream));
+            kept.len() == FEW - 1
+        })
+        .await;
+        node.until("the client is told so", async |node| {
+            let refused = put(&mut connect(node).await).await;
+            assert!(
+                !refused.starts_with("HTTP/1.1 200") && refused.contains("ulimit -n"),
+                "{refused}"
+            );
+            refused.starts_with("HTTP/1.1 429")
+        })
+        .await;
         assert_eq!(node.get("/livez").await.status, 200, "a probe would have it restarted");
-
-        let put = b"PUT /v1/kv/a HTTP/1.1\r\nhost: node\r\ncontent-length: 1\r\n\r\n1";
-        kept.write_all(put).await.expect("writes");
-        let mut response = [0; 12];
-        kept.read_exact(&mut response).await.expect("gets a response");
-        assert_eq!(&response, b"HTTP/1.1 200");
-        drop(others);
-        node.until("there is room again", async |node| node.get("/v1/cluster").await.status == 200)
+        assert!(put(&mut kept[0]).await.contains("HTTP/1.1 200"));
+        drop(kept);
+        node.until("there is room again", async |node| node.get("/v1/kv/a").await.status == 200)
             .await;
         node
     });
@@ -164,11 +163,9 @@ fn clients_beyond_the_limit_get_an_error_and_the_others_continue() {
 fn silent_clients_are_disconnected_to_make_room_for_active_ones() {
     with_node_on_net(Arc::new(FewConnections), async |node| {
         let mut silent = Vec::new();
-        node.until("no place is left", async |node| {
-            silent.push(connect(node).await);
-            node.get("/v1/cluster").await.status == 503
-        })
-        .await;
+        for _connection in 0..FEW {
+            silent.push(connect(&node).await);
+        }
         // Only the pauses count: slow requests give the node more time.
         let (pause, mut paused) = (Duration::from_millis(100), Duration::ZERO);
         while node.get("/v1/cluster").await.status != 200 {

@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// Fields that say what happened, and not what would.
-const OF_THE_CHANGE: [&str; 16] = [
+const OF_THE_CHANGE: [&str; 17] = [
     "dry_run",
     "ttl_ms",
     "token",
@@ -21,6 +21,7 @@ const OF_THE_CHANGE: [&str; 16] = [
     "took_ms",
     "done",
     "limits",
+    "stored",
     "verified",
     "nodes",
     "state",
@@ -78,6 +79,10 @@ const CASES: &[(&str, &str, &str, u16)] = &[
         200,
     ),
     ("revokePermission", "/v1/auth/roles/app/permissions?", r#"{"keys":{"key_text":"a"}}"#, 200),
+    ("limitRole", "/v1/auth/roles/app/limits?", r#"{"space":"1MiB"}"#, 200),
+    ("limitRole", "/v1/auth/roles/none/limits?", r#"{"space":"1MiB"}"#, 404),
+    ("revokeLeasesOfUser", "/v1/leases?user=bob&", "", 200),
+    ("revokeLeasesOfUser", "/v1/leases?user=nobody&", "", 404),
     ("revokeRole", "/v1/auth/users/bob/roles/app?", "", 200),
     ("deleteRole", "/v1/auth/roles/app?", "", 200),
     ("deleteUser", "/v1/auth/users/bob?", "", 200),
@@ -93,6 +98,12 @@ const CASES: &[(&str, &str, &str, u16)] = &[
         "changeClusterProtection",
         "/v1/cluster/protection?",
         r#"{"settings":{"client_rate":8000}}"#,
+        200,
+    ),
+    (
+        "storeProtection",
+        "/v1/cluster/protection/stored?",
+        r#"{"settings":{"client_rate":7000}}"#,
         200,
     ),
     ("scrub", "/v1/scrub?", "", 200),

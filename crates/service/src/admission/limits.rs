@@ -10,9 +10,12 @@ use std::sync::{
 };
 
 use bytesize::ByteSize;
+use mainstay_kv::limits::{TXN_VISITS_MAX, reserve_of};
+use mainstay_world::PollWhenWoken;
 use tokio::sync::Semaphore;
 
 use crate::{
+    accounts::{Account, Holding, Resource},
     admission::{request::RequestCost, stats::LimitStats},
     error::{
         ServiceError,
@@ -34,6 +37,9 @@ const WATCH_SHARE: u64 = 2;
 /// A response may always hold this many bytes while it is sent, so that clients that do not read
 /// large responses cannot get small ones refused.
 const SMALL_RESPONSE_BYTES: usize = 256 * 1024;
+
+/// The memory of a lease with its owner, in all maps together.
+const LEASE_BYTES: usize = 256;
 
 /// The most slices of long reads that run before all other tasks get a turn, however many such
 /// reads there are.
@@ -98,7 +104,9 @@ pub(crate) struct InFlightCounters {
     building_bytes: AtomicUsize,
     sending_bytes: AtomicUsize,
     buffer_bytes_max: AtomicUsize,
-    pub(crate) slices: Semaphore,
+    slices: Semaphore,
+    /// The keys that the costly transactions in flight may visit together.
+    pub(crate) visits: Semaphore,
     pub(crate) stats: LimitStats,
 }
 
@@ -115,6 +123,7 @@ impl InFlightCounters {
             sending_bytes: AtomicUsize::new(0),
             buffer_bytes_max: AtomicUsize::new(usize::MAX),
             slices: Semaphore::new(SLICES_MAX),
+            visits: Semaphore::new(usize::try_from(TXN_VISITS_MAX).expect("is small")),
             stats: LimitStats::default(),
             limits,
         }
@@ -191,6 +200,77 @@ impl InFlightCounters {
             return Err(self.stats.refuse(limit));
         }
         Ok(())
+    }
+
+    /// Lets other tasks run before the next slice of a long read, which visits about `keys`.
+    /// Clients take turns, however many reads each of them has.
+    pub(crate) async fn take_turn(&self, account: &Account, keys: u64) {
+        account.count_visits(keys);
+        let _own = account.read_turn.acquire().await;
+        let _turn = self.slices.acquire().await;
+        // hyper polls a response many times in a row, and the second poll would end a plain yield.
+        PollWhenWoken::new(tokio::task::yield_now()).await;
+    }
+
+    /// As [`Self::take_turn`] before the next part of a response is encoded, but at the pace of the
+    /// limits of the client's roles.
+    pub(crate) async fn take_sending_turn(&self, account: &Account) {
+        let mut _own = None;
+        if account.is_limited() {
+            // One at a time, so that each sees the bytes of the one before.
+            _own = account.send_turn.acquire().await.ok();
+            if let Some(pause) = account.sending_pause() {
+                mainstay_world::sleep(pause).await;
+            }
+        }
+        self.take_turn(account, 0).await;
+    }
+
+    /// Whether `account` may get a response of `bytes`, beside those that it has not received yet.
+    ///
+    /// # Errors
+    /// The bytes of those, and how many it may have.
+    pub(crate) fn check_unsent(&self, account: &Account, bytes: usize) -> Result<(), (u64, u64)> {
+        let max = self.within_memory(self.limits.responses_bytes_max) as u64 / 2;
+        // What has no bound of its own, as the events of a watch, can exceed the whole limit.
+        let share = account.share(Resource::UnsentBytes, max).max(reserve_of(max));
+        // Clients that share an address with one that does not read still get small responses.
+        let share = if bytes <= SMALL_RESPONSE_BYTES { share + max / 2 } else { share };
+        let own = account.held(Resource::UnsentBytes);
+        if own < share { Ok(()) } else { Err((own, share)) }
+    }
+
+    /// What a client has of the memory for watches, and what it may have.
+    fn watch_share(&self, account: &Account) -> (u64, u64) {
+        let (all, max) = self.watch_bytes();
+        let own = account.held(Resource::WatchBytes).min(all as u64);
+        (own, account.share_beside(all as u64 - own, max as u64))
+    }
+
+    /// Whether a client has all the memory for watches that it may have.
+    pub(crate) fn has_watch_share(&self, account: &Account) -> bool {
+        let (own, share) = self.watch_share(account);
+        own >= share
+    }
+
+    /// Refuses a new watch of a client that has its share of the memory for watches.
+    pub(crate) fn check_watch_share(&self, account: &Account) -> Result<(), ServiceError> {
+        let ((own, share), (_all, max)) = (self.watch_share(account), self.watch_bytes());
+        if own < share {
+            return Ok(());
+        }
+        let usage = format!(
+            "{} of {}, and one client may have {}",
+            ByteSize(own),
+            ByteSize(max as u64),
+            ByteSize(share)
+        );
+        Err(self.stats.refuse_for(Limit::Watches, Some(usage.into()), RETRY_AFTER))
+    }
+
+    /// The most leases that the memory of this node has room for.
+    pub(crate) fn leases_max(&self) -> u64 {
+        (self.buffer_bytes_max.load(Ordering::Relaxed) / LEASE_BYTES) as u64
     }
 
     /// Charges a new watch if there is room; [`Self::release_watch_bytes`] takes the bytes off.
@@ -306,40 +386,58 @@ impl Drop for ResponseReservation<'_> {
 #[derive(Debug)]
 pub(crate) struct ResponseMemoryPermit {
     in_flight: Arc<InFlightCounters>,
-    bytes: usize,
+    held: Holding,
 }
 
 impl ResponseMemoryPermit {
-    pub(crate) fn new(in_flight: &Arc<InFlightCounters>) -> Self {
-        Self { in_flight: Arc::clone(in_flight), bytes: 0 }
+    pub(crate) fn new(in_flight: &Arc<InFlightCounters>, account: &Arc<Account>) -> Self {
+        Self { in_flight: Arc::clone(in_flight), held: account.hold(Resource::KeptBytes, 0) }
     }
 
-    pub(crate) const fn bytes(&self) -> usize {
-        self.bytes
+    pub(crate) fn bytes(&self) -> usize {
+        usize::try_from(self.held.amount()).expect("is a sum of sizes in memory")
     }
 
-    /// Adds `bytes` if there is room for them.
+    /// Adds `bytes` if its client has room for them.
     pub(crate) fn try_grow(&mut self, bytes: usize) -> bool {
-        let in_flight = &self.in_flight;
+        let (in_flight, account) = (&self.in_flight, self.held.account());
         let max = in_flight.within_memory(in_flight.limits.responses_bytes_max);
-        let together = in_flight.sending_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        self.bytes += bytes;
-        let fits = together <= max || self.bytes <= SMALL_RESPONSE_BYTES;
-        if !fits {
-            self.release(bytes);
+        let own = account.held(Resource::KeptBytes);
+        let all = in_flight.sending_bytes.load(Ordering::Relaxed) as u64;
+        // One response may be as large as the whole limit.
+        let is_alone = all == self.held.amount();
+        let share = if is_alone {
+            max as u64
+        } else {
+            account.share_beside(all.saturating_sub(own), max as u64)
+        };
+        let fits = own + bytes as u64 <= share || self.bytes() + bytes <= SMALL_RESPONSE_BYTES;
+        if fits {
+            in_flight.sending_bytes.fetch_add(bytes, Ordering::Relaxed);
+            self.held.resize(self.held.amount() + bytes as u64);
         }
         fits
     }
 
     pub(crate) fn release(&mut self, bytes: usize) {
-        self.bytes -= bytes;
+        self.held.resize(self.held.amount() - bytes as u64);
         release(&self.in_flight.sending_bytes, bytes);
+    }
+
+    /// See [`InFlightCounters::take_turn`].
+    pub(crate) async fn take_turn(&self) {
+        self.in_flight.take_turn(self.held.account(), 0).await;
+    }
+
+    /// See [`InFlightCounters::take_sending_turn`].
+    pub(crate) async fn take_sending_turn(&self) {
+        self.in_flight.take_sending_turn(self.held.account()).await;
     }
 }
 
 impl Drop for ResponseMemoryPermit {
     fn drop(&mut self) {
-        self.release(self.bytes);
+        self.release(self.bytes());
     }
 }
 

@@ -3,7 +3,11 @@
 //! Configuration, command line and API all pass `key = value` pairs to [`Protection::set`], so they
 //! accept the same settings and give the same errors. `admission` enforces them.
 
-use std::{collections::BTreeMap, num::NonZeroU32, ops::RangeInclusive};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU32,
+    ops::RangeInclusive,
+};
 
 use mainstay_replica::memory_limit::MemoryLimit;
 use mainstay_resilience::{
@@ -55,8 +59,10 @@ pub struct Protection {
 pub(crate) struct RateSettings {
     pub(crate) node: Option<NonZeroU32>,
     pub(crate) client: Option<NonZeroU32>,
-    /// Replaces `client` for these users.
+    /// Replaces `client` for these users or addresses.
     pub(crate) users: BTreeMap<String, Option<NonZeroU32>>,
+    /// The users or addresses whose rate is 0.
+    pub(crate) blocked: BTreeSet<String>,
     pub(crate) prefixes: BTreeMap<String, Option<NonZeroU32>>,
 }
 
@@ -119,6 +125,12 @@ impl Default for Protection {
 }
 
 impl Protection {
+    /// Whether the setting `key` describes a machine, and so is never stored in the cluster.
+    #[must_use]
+    pub fn is_of_node(key: &str) -> bool {
+        matches!(key, "memory_bytes" | "concurrency" | "node_rate")
+    }
+
     /// Changes one setting; the value `default` resets it.
     ///
     /// # Errors
@@ -130,7 +142,14 @@ impl Protection {
             (_, rest) if rest == Some("") || key.len() > KEY_BYTES_MAX => return Err(unknown()),
             ("node_rate", None) => self.rates.node = given.rate()?.flatten(),
             ("client_rate", None) => self.rates.client = given.rate()?.flatten(),
-            ("user_rate", Some(user)) => put(&mut self.rates.users, user, given.rate()?),
+            ("user_rate", Some(user)) if value == "0" => {
+                self.rates.users.remove(user);
+                self.rates.blocked.insert(user.to_owned());
+            }
+            ("user_rate", Some(user)) => {
+                put(&mut self.rates.users, user, given.rate()?);
+                self.rates.blocked.remove(user);
+            }
             ("prefix_rate", Some(prefix)) => put(&mut self.rates.prefixes, prefix, given.rate()?),
             ("concurrency", None) => {
                 self.concurrency = given.concurrency()?.unwrap_or(CONCURRENCY_DEFAULT);
@@ -161,6 +180,9 @@ impl Protection {
         let rates = self.rates.parts().chain([("node_rate".to_owned(), self.rates.node)]);
         let mut entries: BTreeMap<_, _> =
             rates.map(|(key, rate)| (key, text_or(rate, "off"))).collect();
+        entries.extend(
+            self.rates.blocked.iter().map(|user| (format!("user_rate.{user}"), "0".to_owned())),
+        );
         entries.insert("concurrency".to_owned(), self.concurrency.to_string());
         entries
             .insert("client_concurrency".to_owned(), text_or(self.client_concurrency, "default"));
@@ -179,10 +201,11 @@ impl Protection {
     /// # Errors
     /// [`ProtectionError`] if they contradict each other, or are too many.
     pub fn check(&self) -> Result<(), ProtectionError> {
-        let RateSettings { node, users, prefixes, .. } = &self.rates;
-        for (key, len, limit) in
-            [("user_rate", users.len(), USERS_MAX), ("prefix_rate", prefixes.len(), PREFIXES_MAX)]
-        {
+        let RateSettings { node, users, blocked, prefixes, .. } = &self.rates;
+        for (key, len, limit) in [
+            ("user_rate", users.len() + blocked.len(), USERS_MAX),
+            ("prefix_rate", prefixes.len(), PREFIXES_MAX),
+        ] {
             if len > limit {
                 return Err(ProtectionError::TooMany { key, limit });
             }

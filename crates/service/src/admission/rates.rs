@@ -3,16 +3,22 @@
 //! A bucket holds the requests of one second. The client's is charged first, so requests beyond a
 //! client's own rate take no tokens from the buckets that it shares with others.
 
-use std::{collections::BTreeMap, num::NonZeroU32, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU32,
+    sync::Arc,
+    time::Duration,
+};
 
 use mainstay_kv::{Command, Operation, Txn};
 use mainstay_resilience::{Priority as BucketPriority, TokenBucket};
 
 use crate::{
+    accounts::teams::BLOCKED_RETRY,
     admission::{AdmissionRequest, protection::RateSettings},
     auth::rules::Access,
     context::Priority,
-    error::limit::{Limit, RETRY_AFTER},
+    error::limit::{Limit, RETRY_AFTER, Throttled},
 };
 
 /// The most clients with their own bucket; further clients share one. Full buckets are evicted.
@@ -26,20 +32,9 @@ pub(super) struct RateLimiter {
     client_rate: Option<NonZeroU32>,
     clients: BTreeMap<u64, TokenBucket>,
     users: BTreeMap<Arc<str>, Option<TokenBucket>>,
+    blocked: BTreeSet<String>,
     prefixes: Vec<(Arc<str>, TokenBucket)>,
     node: Option<TokenBucket>,
-}
-
-/// A bucket has no token for a request now.
-#[derive(Debug)]
-pub(super) struct Throttled {
-    pub(super) limit: Limit,
-    /// The user or prefix.
-    pub(super) of: Option<Arc<str>>,
-    /// The time until there is one.
-    pub(super) wait: Duration,
-    /// Whether that token is reserved for this request.
-    pub(super) is_reserved: bool,
 }
 
 impl RateLimiter {
@@ -51,6 +46,7 @@ impl RateLimiter {
             client_rate: settings.client,
             clients: BTreeMap::new(),
             users: settings.users.iter().map(named).collect(),
+            blocked: settings.blocked.clone(),
             prefixes: prefixes.filter_map(|(prefix, bucket)| Some((prefix, bucket?))).collect(),
             node: settings.node.map(bucket),
         })
@@ -64,12 +60,20 @@ impl RateLimiter {
         now: Duration,
         wait_max: Duration,
     ) -> Option<Throttled> {
-        let own = match request.user.and_then(|user| self.users.get_key_value(user)) {
+        let (name, client) = (&request.account.name, request.account.key);
+        if self.blocked.contains(&**name) {
+            return Some(Throttled {
+                limit: Limit::UserRate,
+                of: Some(Arc::clone(name)),
+                wait: BLOCKED_RETRY,
+                is_reserved: false,
+            });
+        }
+        let own = match self.users.get_key_value(name) {
             Some((user, own)) => own.as_ref().map(|own| (Limit::UserRate, Some(user), own)),
             None => self.client_rate.map(|rate| {
-                let fits =
-                    self.clients.len() < CLIENTS_MAX || self.clients.contains_key(&request.client);
-                let key = if fits { request.client } else { FURTHER_CLIENTS };
+                let fits = self.clients.len() < CLIENTS_MAX || self.clients.contains_key(&client);
+                let key = if fits { client } else { FURTHER_CLIENTS };
                 (Limit::ClientRate, None, &*self.clients.entry(key).or_insert_with(|| bucket(rate)))
             }),
         };

@@ -1,8 +1,9 @@
 //! What admission control knows about a request: who sends it, and what it costs.
 
-use std::net::IpAddr;
+use std::sync::Arc;
 
 use crate::{
+    accounts::Account,
     auth::{authorizer::Caller, rules::Access},
     context::{Priority, RequestContext},
 };
@@ -16,30 +17,21 @@ pub(crate) struct AdmissionRequest<'a> {
     pub(super) context: &'a RequestContext,
     pub(super) access: Access<'a>,
     pub(super) cost: RequestCost,
-    /// The verified user. A name that is merely claimed must not spend that user's rate.
-    pub(super) user: Option<&'a str>,
-    /// A hash of the user, or else of the address without its port; the same on every node.
-    pub(super) client: u64,
+    /// The account of the verified user, or else of the address. A name that is merely claimed must
+    /// not spend that user's rate.
+    pub(super) account: &'a Arc<Account>,
+    /// Whether a role of the user has limits.
+    pub(super) is_limited: bool,
 }
 
 impl<'a> AdmissionRequest<'a> {
     pub(crate) fn new(
         context: &'a RequestContext,
-        caller: Option<&'a Caller>,
+        (caller, account): (Option<&Caller>, &'a Arc<Account>),
         access: Access<'a>,
         cost: RequestCost,
     ) -> Self {
-        let user = match caller {
-            Some(Caller::User(rights)) => Some(rights.user.as_str()),
-            Some(Caller::Anybody) | None => None,
-        };
-        let client = match (user, context.client.ip().to_canonical()) {
-            // The highest bit keeps users and addresses apart.
-            (Some(user), _) => hash(user.as_bytes()) | (1 << 63),
-            (None, IpAddr::V4(address)) => hash(&address.octets()) >> 1,
-            (None, IpAddr::V6(address)) => hash(&address.octets()) >> 1,
-        };
-        Self { context, access, cost, user, client }
+        Self { context, access, cost, account, is_limited: caller.is_some_and(Caller::is_limited) }
     }
 
     pub(super) fn is_urgent(&self) -> bool {
@@ -62,13 +54,6 @@ pub const MEMORY_SHED_PERCENT: u64 = 85;
 
 /// The percentage from which on all requests are refused, except writes that may free memory.
 pub(super) const MEMORY_FULL_PERCENT: u64 = 95;
-
-/// FNV-1a, with the high bits folded into the low ones, by which a rollout selects clients.
-fn hash(bytes: &[u8]) -> u64 {
-    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
-    let hash = bytes.iter().fold(0xcbf2_9ce4_8422_2325, step);
-    hash ^ (hash >> 32)
-}
 
 /// A write takes one more slot in the queue for every this many bytes.
 pub(crate) const BYTES_PER_SLOT: usize = 4 * 1024;

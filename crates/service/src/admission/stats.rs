@@ -54,7 +54,7 @@ pub struct QueueLoad {
 pub struct LimitCounts {
     /// See [`Limit::name`].
     pub limit: &'static str,
-    /// Whether it limits a rate, which an operator has set for its clients.
+    /// Whether an operator has set it for clients.
     pub is_rate: bool,
     /// Requests that it refused.
     pub refused: u64,
@@ -86,7 +86,7 @@ impl LimitStats {
         retry_after: Duration,
     ) -> ServiceError {
         self.refused[limit as usize].fetch_add(1, Relaxed);
-        ServiceError::Overloaded { limit, of, retry_after }
+        ServiceError::Overloaded { limit, of, client: None, retry_after }
     }
 
     pub(crate) fn observe(&self, limit: Limit) {

@@ -8,6 +8,7 @@ use mainstay_world::Buggify;
 
 use crate::{
     Access, ClientApi, Identity, InFlightLimits, Priority, RequestContext,
+    accounts::Accounts,
     admission::{protection::tests::protection, *},
 };
 
@@ -58,9 +59,14 @@ impl AdmissionController {
         context.listener = spec.listener;
         let caller = spec.user.map(|user| Caller::for_tests(user, 2));
         let range = KeyRange::key(Bytes::from(spec.key));
-        let request =
-            AdmissionRequest::new(&context, caller.as_ref(), Access::Read(&range), spec.cost);
-        let mut permit = self.permit(&request);
+        let account = Accounts::new().of(&context, caller.as_ref().unwrap_or(&Caller::Anybody));
+        let request = AdmissionRequest::new(
+            &context,
+            (caller.as_ref(), &account),
+            Access::Read(&range),
+            spec.cost,
+        );
+        let mut permit = self.permit(spec.cost, Arc::clone(&account));
         self.admit(&request, &mut permit).await.map(|()| permit)
     }
 

@@ -17,12 +17,16 @@ use crate::audit::{AUDIT_TARGET, TEXT_BYTES_MAX, TraceId, bounded};
 /// The kind of these records in the history.
 pub const REFUSED_KIND: &str = "refused";
 
-/// The stored refusals.
+/// The stored refusals. The address follows the other fields; records of 0.1.4 and earlier have
+/// none.
 const REFUSALS: EventLog<RefusedRequest> = EventLog {
     kind: REFUSED_KIND,
     keep: 10_000,
-    encode: |event| mainstay_codec::encode(event).ok(),
-    decode: |bytes| mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+    encode: |event| mainstay_codec::encode(&(event, &event.address)).ok(),
+    decode: |bytes| match mainstay_codec::decode(bytes, RECORD_BYTES_MAX) {
+        Ok((refusal, address)) => Some(RefusedRequest { address, ..refusal }),
+        Err(_without_address) => mainstay_codec::decode(bytes, RECORD_BYTES_MAX).ok(),
+    },
 };
 
 /// More than any record has bytes.
@@ -46,6 +50,9 @@ pub struct RefusedRequest {
     pub why: String,
     /// The number of refusals before this one that the rate limit skipped.
     pub skipped: u64,
+    /// The address of the client; empty if it was not recorded.
+    #[serde(skip)]
+    pub address: String,
 }
 
 /// Selects stored refusals.
@@ -114,6 +121,7 @@ impl RefusalLog {
             trace_id,
             why: error,
             skipped,
+            address: client.to_string(),
         };
         REFUSALS.append(history, &record);
     }
@@ -162,6 +170,7 @@ mod tests {
                 trace_id: [0; 16],
                 why,
                 skipped: 0,
+                address: String::new(),
             };
             let bytes = mainstay_codec::encode(&refusal).expect("encodes");
             history.append(REFUSED_KIND, bytes.into(), REFUSALS.keep);

@@ -31,6 +31,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
 use crate::{
+    accounts::key_of_user,
     auth::{
         passwords::{PasswordAttempt, PasswordChecker},
         rules::{Access, LeaseKeys, UserRights},
@@ -123,6 +124,11 @@ impl Caller {
         }
     }
 
+    /// Whether one of its roles has a limit.
+    pub(crate) fn is_limited(&self) -> bool {
+        matches!(self, Self::User(rights) if !rights.limits.is_empty())
+    }
+
     /// A user without permissions.
     #[cfg(test)]
     pub(crate) fn for_tests(user: &str, auth_revision: u64) -> Self {
@@ -131,6 +137,8 @@ impl Caller {
             stored: mainstay_kv::auth::User::default(),
             grants: mainstay_kv::Grants::default(),
             auth_revision,
+            account_key: key_of_user(user),
+            limits: Vec::new(),
         }))
     }
 }
@@ -386,7 +394,7 @@ impl Authorizer {
     }
 
     /// The users and roles as applied by this node.
-    fn auth(&self) -> Arc<Auth> {
+    pub(crate) fn auth(&self) -> Arc<Auth> {
         self.replica.read(|store| Arc::clone(store.auth()))
     }
 
@@ -449,6 +457,12 @@ impl AuthCache {
             stored: self.auth.user(user)?.clone(),
             grants: self.auth.grants(user)?,
             auth_revision: self.auth.revision(),
+            account_key: key_of_user(user),
+            limits: self
+                .auth
+                .limits_of(user)
+                .map(|(role, limits)| (role.to_owned(), limits.clone()))
+                .collect(),
         });
         let mut users = self.users.write();
         users.insert(user.to_owned(), Arc::clone(&rights));

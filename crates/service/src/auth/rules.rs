@@ -12,7 +12,7 @@ use std::fmt;
 
 use mainstay_kv::{
     Command, Delete, Grants, KeyRange, Operation, Put, RangeEnd, SiteCommand, Store, Txn,
-    auth::User as StoredUser,
+    auth::User as StoredUser, limits::RoleLimits,
 };
 
 /// Lease ids from here on belong to the cluster, such as those of etcd's alarms. etcd's clients
@@ -49,6 +49,28 @@ pub enum Access<'a> {
     Administer,
 }
 
+impl<'a> Access<'a> {
+    /// A key that the request names, or the start of one of its ranges.
+    pub(crate) fn first_key(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Read(range) => Some(&range.start),
+            Self::Run(Command::Put(put)) => Some(&put.key),
+            Self::Run(Command::Delete(delete)) => Some(&delete.range.start),
+            Self::Txn(txn) | Self::Run(Command::Txn(txn)) => {
+                match (txn.compares.first(), txn.success.first()) {
+                    (Some(compare), _) => Some(&compare.range.start),
+                    (None, Some(Operation::Range(query))) => Some(&query.range.start),
+                    (None, Some(Operation::Put(put))) => Some(&put.key),
+                    (None, Some(Operation::Delete(delete))) => Some(&delete.range.start),
+                    (None, Some(Operation::Txn(nested))) => Self::Txn(nested).first_key(),
+                    (None, None) => None,
+                }
+            }
+            _ => None,
+        }
+    }
+}
+
 /// A verified user with its rights.
 #[derive(Debug)]
 pub(crate) struct UserRights {
@@ -57,6 +79,10 @@ pub(crate) struct UserRights {
     pub(crate) grants: Grants,
     /// The auth revision at which these rights are valid.
     pub(crate) auth_revision: u64,
+    /// The key of its account.
+    pub(crate) account_key: u64,
+    /// The limits of its roles, by role.
+    pub(crate) limits: Vec<(String, RoleLimits)>,
 }
 
 /// The first permission that a request needs and its user lacks.
@@ -205,8 +231,8 @@ impl UserRights {
     /// take the lease from it by attaching a key.
     fn check_lease(&self, id: u64, leases: &impl LeaseKeys) -> Checked<'static> {
         require(id < RESERVED_LEASES, MissingPermission::RootRole)?;
-        let may_use = leases.every_key(id, &|key| self.grants.may_write_key(key))
-            || leases.with_store(|store| store.is_lease_owner(id, &self.user));
+        let may_use = leases.with_store(|store| store.is_lease_owner(id, &self.user))
+            || leases.every_key(id, &|key| self.grants.may_write_key(key));
         require(may_use, MissingPermission::WriteLease(id))
     }
 }

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use mainstay_kv::{
-    Delete, DeleteOutcome, KeyRange, KeyValue, LoadedValues, Put, PutOutcome, RangeEnd,
-    RangeOutcome, RangeQuery, Refusal, Settings, Store, Txn,
+    Delete, DeleteOutcome, KeyRange, KeyValue, OperationOutcome, Put, PutOutcome, RangeEnd,
+    RangeOutcome, RangeQuery, Refusal, Settings, Txn, TxnOutcome,
 };
 
 use crate::{
@@ -14,8 +14,10 @@ use crate::{
     pipeline::command,
     response::{Consistency, Freshness, ReadResult, TxnResult, WriteResult},
     store_reader::{
-        PageBounds, RangeRead,
+        PageBounds, RangeRead, SLICE_KEYS,
         range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
+        txn::TxnRead,
+        values::read_with_values,
     },
 };
 
@@ -55,13 +57,29 @@ impl Service {
         consistency: Consistency,
         txn: Txn,
     ) -> Result<TxnResult, ServiceError> {
-        if txn.is_read_only() && !context.has_own_origin() {
-            let operation = ("txn", Access::Txn(&txn));
-            let read = |store: &Store, loaded: &LoadedValues| {
-                Ok(store.read_with(&txn, loaded)?.map_err(ServiceError::from))
-            };
-            let ReadResult { value: outcome, revision, freshness } =
-                self.0.pipeline.read_values(context, operation, consistency, read).await?;
+        // The outcome of a read is kept for a retry only if it is cheap enough to run inside an
+        // entry.
+        let is_cheap = || {
+            !txn.reads_a_range()
+                || self.replica().read(|store| store.visits_of(&txn, SLICE_KEYS)).is_some()
+        };
+        if txn.is_read_only() && !(context.has_own_origin() && is_cheap()) {
+            let (pipeline, txn) = (&*self.0.pipeline, &txn);
+            let read = pipeline.read(
+                context,
+                ("txn", Access::Txn(txn)),
+                consistency,
+                async |reader, account| {
+                    let read = TxnRead {
+                        reader,
+                        in_flight: &pipeline.in_flight,
+                        account: &account,
+                        deadline: context.deadline,
+                    };
+                    pipeline.with_room(context, &account, txn_bytes, || read.run(txn)).await
+                },
+            );
+            let ReadResult { value: outcome, revision, freshness } = read.await?;
             return Ok(TxnResult { outcome, revision, repeated: false, freshness });
         }
         let WriteResult { outcome, revision, repeated, .. } =
@@ -96,11 +114,28 @@ impl Service {
         let query = RangeQuery { revision, ..RangeQuery::new(KeyRange::key(key)) };
         check_range(&query.range, &self.settings())?;
         let operation = ("get", Access::Read(&query.range));
-        let read = |store: &Store, loaded: &LoadedValues| {
-            let found = store.range_with(&query, loaded)?;
-            Ok(found.map(|mut found| found.pairs.pop()).map_err(ServiceError::from))
-        };
-        self.0.pipeline.read_values(context, operation, consistency, read).await
+        let (pipeline, query) = (&*self.0.pipeline, &query);
+        let read = pipeline.read(context, operation, consistency, async |replica, account| {
+            let attempt = || async {
+                let read = read_with_values(
+                    replica,
+                    &pipeline.in_flight,
+                    context.deadline,
+                    |store, loaded| Ok((store.range_with(query, loaded)?, store.revision())),
+                );
+                let (found, revision) = read.await?;
+                Ok((found?.pairs.pop(), revision))
+            };
+            pipeline
+                .with_room(
+                    context,
+                    &account,
+                    |pair: &Option<KeyValue>| pairs_bytes(pair.as_slice()),
+                    attempt,
+                )
+                .await
+        });
+        read.await
     }
 
     /// Reads a range of keys.
@@ -144,12 +179,23 @@ impl Service {
     ) -> Result<ReadResult<ChunkedRange>, ServiceError> {
         check_range(&query.range, &self.settings())?;
         let operation = ("range", Access::Read(&query.range));
-        let mut reader =
-            ChunkedRangeReader::new(&self.0.pipeline.in_flight, context.deadline, size);
-        self.0
-            .pipeline
-            .read(context, operation, consistency, |store| reader.read(store, query))
-            .await
+        let pipeline = &*self.0.pipeline;
+        let read = pipeline.read(context, operation, consistency, async |replica, account| {
+            let attempt = || async {
+                ChunkedRangeReader::new(&pipeline.in_flight, &account, context.deadline, size)
+                    .read(replica, query)
+                    .await
+            };
+            pipeline
+                .with_room(
+                    context,
+                    &account,
+                    |parts: &ChunkedRange| usize::try_from(parts.bytes).unwrap_or(usize::MAX),
+                    attempt,
+                )
+                .await
+        });
+        read.await
     }
 
     async fn range_or_page(
@@ -161,10 +207,39 @@ impl Service {
     ) -> Result<ReadResult<RangeOutcome>, ServiceError> {
         check_range(&query.range, &self.settings())?;
         let operation = ("range", Access::Read(&query.range));
-        let (in_flight, deadline) = (&*self.0.pipeline.in_flight, context.deadline);
-        let read = RangeRead { query, in_flight, deadline, page };
-        self.0.pipeline.read(context, operation, consistency, |store| read.run(store)).await
+        let (pipeline, deadline) = (&*self.0.pipeline, context.deadline);
+        let read = pipeline.read(context, operation, consistency, async |replica, account| {
+            let read = RangeRead {
+                query,
+                in_flight: &pipeline.in_flight,
+                account: &account,
+                deadline,
+                page,
+            };
+            pipeline
+                .with_room(
+                    context,
+                    &account,
+                    |found: &RangeOutcome| pairs_bytes(&found.pairs),
+                    || read.run(replica),
+                )
+                .await
+        });
+        read.await
     }
+}
+
+fn pairs_bytes(pairs: &[KeyValue]) -> usize {
+    pairs.iter().map(|pair| size_of::<KeyValue>() + pair.key.len() + pair.value.len()).sum()
+}
+
+fn txn_bytes(outcome: &TxnOutcome) -> usize {
+    let bytes = |operation: &OperationOutcome| match operation {
+        OperationOutcome::Range(found) => pairs_bytes(&found.pairs),
+        OperationOutcome::Txn(nested) => txn_bytes(nested),
+        OperationOutcome::Put(_) | OperationOutcome::Deleted(_) => 0,
+    };
+    outcome.operations.iter().map(bytes).sum()
 }
 
 /// Validates a range. A single key must be valid for a write; the bounds of a wider range are only

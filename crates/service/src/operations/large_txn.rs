@@ -5,9 +5,12 @@
 //! transaction if no write precedes them, and at its own if none follows. An operation between two
 //! writes sees a state that no revision has, so its pairs stay in the outcome.
 
-use mainstay_kv::{LoadedValues, Operation, QueryError, RangeEnd, Refusal, Store, Txn, TxnOutcome};
+use std::sync::Arc;
+
+use mainstay_kv::{QueryError, Refusal, Store, Txn, TxnOutcome};
 
 use crate::{
+    accounts::Account,
     auth::rules::Access,
     context::RequestContext,
     error::ServiceError,
@@ -16,13 +19,10 @@ use crate::{
     store_reader::{
         RESTARTS_MAX,
         range_parts::{ChunkedRange, ChunkedRangeReader, PairSize},
+        txn::TxnRead,
         txn_plan::TxnReadPlan,
-        values::read_with_values,
     },
 };
-
-/// A branch with at most this many operations on single keys is not expected to be refused.
-const FEW_OPERATIONS: usize = 4;
 
 /// The result of a transaction, and the pairs that its outcome lacks.
 pub struct ChunkedTxnResult {
@@ -34,24 +34,6 @@ pub struct ChunkedTxnResult {
 }
 
 impl Service {
-    /// Whether the response to `txn` may need [`Service::txn_in_parts`].
-    #[must_use]
-    pub fn may_need_parts(txn: &Txn) -> bool {
-        let is_open_ended = |operation: &Operation| match operation {
-            Operation::Range(query) => !query.count_only && query.range.end != RangeEnd::Single,
-            Operation::Delete(delete) => {
-                delete.want_previous && delete.range.end != RangeEnd::Single
-            }
-            Operation::Put(_) => false,
-            Operation::Txn(_) => true,
-        };
-        let has_pairs = |operation: &&Operation| !matches!(operation, Operation::Put(_));
-        [&txn.success, &txn.failure].into_iter().any(|branch| {
-            branch.iter().any(is_open_ended)
-                || branch.iter().filter(has_pairs).count() > FEW_OPERATIONS
-        })
-    }
-
     /// As [`Service::txn`], for a response of any size.
     ///
     /// # Errors
@@ -65,9 +47,9 @@ impl Service {
     ) -> Result<ChunkedTxnResult, ServiceError> {
         match self.txn(context, consistency, txn.clone()).await {
             // A numbered write would get the same refusal again.
-            Err(ServiceError::Refused(Refusal::AnswerTooLarge { .. }))
-                if !context.has_own_origin() =>
-            {
+            Err(ServiceError::Refused(
+                Refusal::AnswerTooLarge { .. } | Refusal::TooManyVisits { .. },
+            )) if !context.has_own_origin() => {
                 self.txn_without_pairs(context, consistency, txn, size).await
             }
             result => Ok(ChunkedTxnResult { result: result?, parts: Vec::new() }),
@@ -109,16 +91,12 @@ impl Service {
         plan: &TxnReadPlan,
         size: PairSize,
     ) -> Result<ChunkedTxnResult, ServiceError> {
-        let read = |replica| async move {
+        let read = async |reader, account: Arc<Account>| {
             let mut restarts = 0;
             loop {
-                let attempt = |store: &Store, loaded: &LoadedValues| {
-                    Ok((store.read_with(txn, loaded)?, store.revision()))
-                };
-                let in_flight = &self.0.pipeline.in_flight;
+                let (in_flight, deadline) = (&*self.0.pipeline.in_flight, context.deadline);
                 let (outcome, revision) =
-                    read_with_values(replica, in_flight, context.deadline, attempt).await?;
-                let outcome = outcome?;
+                    TxnRead { reader, in_flight, account: &account, deadline }.run(txn).await?;
                 match self.read_planned(context, plan, &outcome, revision, size).await {
                     Err(ServiceError::Query(QueryError::Compacted { .. }))
                         if restarts < RESTARTS_MAX =>
@@ -146,8 +124,9 @@ impl Service {
         size: PairSize,
     ) -> Result<Vec<Option<ChunkedRange>>, ServiceError> {
         let queries = plan.queries(outcome, revision);
+        let account = self.0.pipeline.accounts.of_connection(context);
         let mut reader =
-            ChunkedRangeReader::new(&self.0.pipeline.in_flight, context.deadline, size);
+            ChunkedRangeReader::new(&self.0.pipeline.in_flight, &account, context.deadline, size);
         let mut parts = Vec::with_capacity(queries.len());
         for query in queries {
             parts.push(match query {

@@ -1,6 +1,7 @@
 //! The operations on leases and sessions.
 
-use mainstay_kv::{KeepAlive, LeaseView, Refusal, Store};
+use mainstay_kv::{ENDED_LEASES_MAX, KeepAlive, LeaseView, Origin, Refusal, Store};
+use mainstay_world::Instant;
 
 use crate::{
     auth::rules::Access,
@@ -9,7 +10,11 @@ use crate::{
     operations::Service,
     pipeline::{command, keep_alive::retry_if_unknown},
     response::{Consistency, ReadResult, WriteResult},
+    store_reader::SLICE_KEYS,
 };
+
+/// The ids that are read under one lock.
+const LEASES_PER_SLICE: usize = 65_536;
 
 impl Service {
     /// Grants a lease with the requested id, or with an id chosen by the store if it is 0. Returns
@@ -88,12 +93,10 @@ impl Service {
         with_keys: bool,
     ) -> Result<ReadResult<Option<LeaseView>>, ServiceError> {
         let operation = ("lease", Access::Lease { id, with_keys });
-        let lease = |store: &Store| Ok(store.lease(id));
-        let mut read = self.0.pipeline.read_store(context, operation, consistency, lease).await?;
-        if let Some(lease) = read.value.as_mut().filter(|_lease| !with_keys) {
-            lease.keys.clear();
-        }
-        Ok(read)
+        let lease = |store: &Store| {
+            Ok(if with_keys { store.lease(id) } else { store.lease_without_keys(id) })
+        };
+        self.0.pipeline.read_store(context, operation, consistency, lease).await
     }
 
     /// Lists the ids of all leases in ascending order.
@@ -105,8 +108,69 @@ impl Service {
         context: &RequestContext,
         consistency: Consistency,
     ) -> Result<ReadResult<Vec<u64>>, ServiceError> {
-        let ids = |store: &Store| Ok(store.lease_ids());
-        self.0.pipeline.read_store(context, ("leases", Access::Leases), consistency, ids).await
+        self.lease_page(context, consistency, None, (0, usize::MAX)).await
+    }
+
+    /// Lists at most `limit` ids from `first` on, in ascending order: of all leases, or of those
+    /// that `user` has granted. A long list is read in slices, so it may lack leases that are
+    /// granted meanwhile.
+    ///
+    /// # Errors
+    /// As [`Service::range`].
+    pub async fn lease_page(
+        &self,
+        context: &RequestContext,
+        consistency: Consistency,
+        user: Option<&str>,
+        (first, limit): (u64, usize),
+    ) -> Result<ReadResult<Vec<u64>>, ServiceError> {
+        let (pipeline, access) = (&*self.0.pipeline, user.map_or(Access::Leases, Access::User));
+        let read =
+            pipeline.read(context, ("leases", access), consistency, async |replica, account| {
+                let (mut ids, mut next, revision) =
+                    (Vec::new(), Some(first), replica.read(Store::revision));
+                while let Some(first) = next {
+                    let wanted = LEASES_PER_SLICE.min(limit - ids.len());
+                    let before = ids.len();
+                    replica
+                        .read(|store| ids.extend(store.lease_ids_from(first, user).take(wanted)));
+                    next = ids
+                        .last()
+                        .filter(|_last| ids.len() - before == LEASES_PER_SLICE)
+                        .and_then(|last| last.checked_add(1));
+                    if next.is_some() {
+                        pipeline.in_flight.take_turn(&account, SLICE_KEYS).await;
+                    }
+                }
+                Ok((ids, revision))
+            });
+        read.await
+    }
+
+    /// Revokes the leases that `user` has granted, and deletes their keys. It goes on for half of
+    /// the time to the deadline. Returns how many it has revoked, and whether more may be left.
+    ///
+    /// # Errors
+    /// As [`Service::put`]; some leases may have been revoked nevertheless.
+    pub async fn revoke_leases_of(
+        &self,
+        context: &RequestContext,
+        user: &str,
+    ) -> Result<WriteResult<(u64, bool)>, ServiceError> {
+        let context = &RequestContext { origin: Origin::Unnumbered, ..context.clone() };
+        let (until, mut revoked) = (Instant::now() + context.wait_max(Instant::now()), 0);
+        let mut was_full = true;
+        loop {
+            let written =
+                self.write_audited(context, command::revoke_leases_of(user.to_owned())).await?;
+            revoked += written.outcome;
+            // The entry after each step ends the leases that the step has let expire.
+            let is_done = written.outcome == 0 || !was_full || context.dry_run;
+            if is_done || Instant::now() >= until {
+                return Ok(written.with((revoked, !is_done)));
+            }
+            was_full = written.outcome == ENDED_LEASES_MAX as u64;
+        }
     }
 
     /// Opens a session of numbered writes; returns its id.

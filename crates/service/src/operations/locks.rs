@@ -108,7 +108,7 @@ impl Service {
         let range = KeyRange::prefix(prefix);
         check_range(&range, &self.settings())?;
         let blocked = self.0.locks.blocked();
-        let list = |replica| list(replica, &range, blocked, limit, context.deadline);
+        let list = |replica, _account| list(replica, &range, blocked, limit, context.deadline);
         self.0.pipeline.read(context, ("locks", Access::Read(&range)), consistency, list).await
     }
 
@@ -412,8 +412,11 @@ impl StoredState {
     /// disk.
     fn of(store: &Store, queue: &Queue) -> Self {
         let read = |key: &Bytes| store.stored_page(&RangeQuery::new(KeyRange::key(key.clone())));
-        let holders = queue.holders().filter_map(|holder| read(&holder.key).ok()?.pairs.pop());
+        let holders: Vec<_> =
+            queue.holders().filter_map(|holder| read(&holder.key).ok()?.pairs.pop()).collect();
+        let user_of = |lease| Some((lease, store.lease_without_keys(lease)?.user?));
         let state = LockState {
+            users: holders.iter().filter_map(|it| user_of(it.without_value.lease)).collect(),
             name: queue.name().bytes().clone(),
             revision: store.revision(),
             limit: queue.limit().unwrap_or(1),
@@ -421,7 +424,7 @@ impl StoredState {
             waiting: queue.waiting() as u64,
             plain_key: queue.plain_key().cloned(),
         };
-        Self { state, holders: holders.collect() }
+        Self { state, holders }
     }
 
     /// The error that tells a caller that the lock is taken, and who holds it.

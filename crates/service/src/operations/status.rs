@@ -3,13 +3,18 @@
 //! Response headers and health probes show this state to every client, so it has no keys and no
 //! list of members.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    net::SocketAddr,
+    sync::Arc,
+};
 
 use mainstay_consensus::{RequestRejection, StageTimes, Status, TraceSpan};
 use mainstay_kv::Settings;
 use mainstay_replica::damage::Damage;
 
 use crate::{
+    accounts::connection::Remote,
     admission::{
         protection::{Protection, ProtectionError},
         stats::AdmissionLoad,
@@ -93,20 +98,65 @@ impl Service {
         ReadOnlyConditions { consensus, is_site_open, is_read_only, is_importing, is_full }
     }
 
-    /// Replaces the protection settings of this node, at once.
+    /// Sets the protection settings of this node's configuration, which apply where the cluster
+    /// stores none.
     ///
     /// # Errors
     /// As [`Protection::check`]; the settings in force stay.
     pub fn set_protection(&self, protection: Protection) -> Result<(), ProtectionError> {
         protection.check()?;
-        self.0.pipeline.admission.set_protection(protection);
+        let mut layers = self.0.pipeline.protection.lock();
+        layers.configured = protection;
+        self.0.pipeline.admission.set_protection(layers.combined());
         Ok(())
     }
 
-    /// The protection settings in force.
+    /// Changes protection settings until the node restarts, unless this is a `dry_run`. If they
+    /// `are_stored` in the cluster, the node gives up its own values instead. Returns the settings
+    /// after the change, and the keys of those that are stored.
+    ///
+    /// # Errors
+    /// As [`Protection::set`] and [`Protection::check`]; the settings in force stay.
+    pub fn change_protection(
+        &self,
+        changes: &BTreeMap<String, String>,
+        are_stored: bool,
+        dry_run: bool,
+    ) -> Result<(Protection, Vec<String>), ProtectionError> {
+        self.0.pipeline.follow_stored_protection();
+        let mut layers = self.0.pipeline.protection.lock();
+        let next = layers.changed(changes, are_stored)?;
+        let result = (next.combined(), next.stored_keys());
+        if !dry_run {
+            *layers = next;
+            self.0.pipeline.admission.set_protection(result.0.clone());
+        }
+        Ok(result)
+    }
+
+    /// The protection settings in force, and the keys of those that are stored in the cluster.
     #[must_use]
-    pub fn protection(&self) -> Protection {
-        self.0.pipeline.admission.protection()
+    pub fn protection(&self) -> (Protection, Vec<String>) {
+        self.0.pipeline.follow_stored_protection();
+        let layers = self.0.pipeline.protection.lock();
+        (layers.combined(), layers.stored_keys())
+    }
+
+    /// Lets other tasks run before more of a long response for `client` is encoded. Clients take
+    /// turns.
+    pub async fn take_turn(&self, client: &Remote) {
+        let pipeline = &self.0.pipeline;
+        let account = client.connection.as_ref().map_or_else(
+            || pipeline.accounts.of_address(client.address.ip()),
+            |connection| connection.account(),
+        );
+        pipeline.in_flight.take_turn(&account, 0).await;
+    }
+
+    /// Counts a new connection of a node that takes at most `max`.
+    #[must_use]
+    pub fn open_connection(&self, address: SocketAddr, max: usize) -> Remote {
+        self.0.pipeline.accounts.open(address, max)
     }
 
     /// The present load.

@@ -80,11 +80,9 @@ impl Service {
         // The name is part of the request, and not of its identity.
         let identity = Identity::Password { user: name.into(), password: Secret::default() };
         let user = RequestContext { identity, ..context.clone() };
-        match &token {
-            Ok(_token) => self.0.pipeline.record_allowed("log_in", &user, None),
-            Err(error) => self.0.pipeline.record_error("log_in", &user, error),
-        }
         token
+            .inspect(|_token| self.0.pipeline.record_allowed("log_in", &user, None))
+            .map_err(|error| self.0.pipeline.record_error("log_in", &user, error))
     }
 
     /// Whether authentication is enabled, and the auth revision; for everybody.

@@ -2,15 +2,16 @@
 
 use std::sync::{Arc, atomic::Ordering};
 
-use mainstay_kv::Store;
+use mainstay_kv::{Store, limits::RoleLimit};
 
 use crate::{
-    admission::{AdmissionRequest, request::RequestCost},
-    auth::rules::Access,
+    accounts::{Account, Resource, teams::BLOCKED_RETRY},
+    auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
-    error::ServiceError,
+    error::{ServiceError, limit::Limit},
     leader_contact::LeaderContact,
     operations::{Service, keys::check_range},
+    pipeline::Pipeline,
     watch::{CancelReason, Watch, WatchRequest, permit::WatchPermits, set::WatchSet},
 };
 
@@ -58,14 +59,46 @@ impl Service {
         pipeline.replica.check_local_read()?;
         pipeline.authorizer.check_freshness()?;
         let caller = pipeline.authorize_now(context, "watch", access)?;
-        let admission = AdmissionRequest::new(context, Some(&caller), access, RequestCost::Local);
-        pipeline.admission.admit_now(&admission)?;
+        let account = self
+            .admit_watch(context, &caller, access)
+            .map_err(|error| pipeline.record_error("watch", context, error))?;
         check_range(&request.range, &self.settings())?;
         let acknowledged = self.acknowledged_revision();
         if request.from_revision == 0 && acknowledged > pipeline.replica.read(Store::revision) {
             request.from_revision = acknowledged + 1;
         }
-        set.insert(id, &request, caller, context.client)
+        set.insert(id, &request, (caller, account), context.client)
+            .map_err(|error| pipeline.record_error("watch", context, error))
+    }
+
+    /// Checks the rates of a client, the limits of its roles, and its share of the memory for
+    /// watches.
+    fn admit_watch(
+        &self,
+        context: &RequestContext,
+        caller: &Caller,
+        access: Access<'_>,
+    ) -> Result<Arc<Account>, ServiceError> {
+        let Pipeline { accounts, authorizer, in_flight, .. } = &*self.0.pipeline;
+        let account = self.0.pipeline.admit_now(context, caller, access)?;
+        in_flight.check_watch_share(&account)?;
+        let Caller::User(rights) = caller else { return Ok(account) };
+        for (role, limits) in &rights.limits {
+            let is_near = |max: &&u64| accounts.held(Resource::Watches) >= **max;
+            let Some(&max) = limits.get(&RoleLimit::Watches).filter(is_near) else { continue };
+            let open = accounts.held_by(authorizer.auth().holders(role), Resource::Watches);
+            if open >= max {
+                let usage = format!(
+                    "the role {role:?} has the limit watches={max}, and has {open} on this node"
+                );
+                return Err(in_flight.stats.refuse_for(
+                    Limit::RoleWatches,
+                    Some(usage.into()),
+                    BLOCKED_RETRY,
+                ));
+            }
+        }
+        Ok(account)
     }
 
     /// The highest revision of a write through this node, which a follower may not have applied

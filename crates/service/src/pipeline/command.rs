@@ -44,6 +44,8 @@ commands! {
     lease_extend(id: u64, ttl_ms: u64) -> u64:
         Command::Site(Box::new(SiteCommand::ExtendLease { id, ttl_ms })),
         Outcome::LeaseGranted { ttl_ms, .. } => ttl_ms;
+    revoke_leases_of(user: String) -> u64: Command::Site(Box::new(SiteCommand::ExpireLeasesOf(user))),
+        Outcome::LeaseRevoked { deleted } => deleted;
     session_open() -> u64: Command::SessionOpen, Outcome::SessionOpened { session } => session;
     configure(values: SettingValues) -> ():
         Command::change_settings(values), Outcome::Configured => ();

@@ -17,7 +17,7 @@ use mainstay_world::{Instant, retry};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::{
-    admission::limits::InFlightCounters,
+    accounts::{Holding, Resource, activity::Counter},
     auth::{authorizer::Caller, rules::Access},
     context::{RequestContext, pauses_before},
     error::{Denied, ServiceError, limit::Limit},
@@ -45,6 +45,7 @@ struct PendingKeepAlive {
     context: RequestContext,
     caller: Caller,
     id: u64,
+    _held: Holding,
     respond: oneshot::Sender<Result<WriteResult<KeepAlive>, ServiceError>>,
 }
 
@@ -54,16 +55,16 @@ type BatchResult = Result<WriteResult<Vec<KeepAlive>>, ServiceError>;
 #[derive(Clone)]
 pub(crate) struct KeepAliveBatcher {
     waiting: mpsc::Sender<PendingKeepAlive>,
-    in_flight: Arc<InFlightCounters>,
+    pipeline: Arc<Pipeline>,
 }
 
 impl KeepAliveBatcher {
     /// Starts the batching task.
     pub(crate) fn start(pipeline: Arc<Pipeline>) -> Self {
         let (waiting, queue) = mpsc::channel(WAITING_MAX);
-        let in_flight = Arc::clone(&pipeline.in_flight);
-        mainstay_world::spawn_critical("keep-alives", run(pipeline, queue));
-        Self { waiting, in_flight }
+
+        mainstay_world::spawn_critical("keep-alives", run(Arc::clone(&pipeline), queue));
+        Self { waiting, pipeline }
     }
 
     /// Renews the lease `id`; the permission of `caller` was checked already.
@@ -75,9 +76,15 @@ impl KeepAliveBatcher {
     ) -> Result<WriteResult<KeepAlive>, ServiceError> {
         let (respond, outcome) = oneshot::channel();
         let deadline = context.deadline;
-        if self.waiting.try_send(PendingKeepAlive { context, caller, id, respond }).is_err() {
-            return Err(self.in_flight.stats.refuse(Limit::KeepAlives));
-        }
+        let account = self.pipeline.accounts.of(&context, &caller);
+        account.count_request(Counter::Writes, None);
+        let has_room = account.has_room(Resource::KeepAlives, WAITING_MAX as u64);
+        let Some(slot) = self.waiting.try_reserve().ok().filter(|_slot| has_room) else {
+            let refusal = self.pipeline.in_flight.stats.refuse(Limit::KeepAlives);
+            return Err(self.pipeline.record_error("lease_keep_alive", &context, refusal));
+        };
+        let _held = account.hold(Resource::KeepAlives, 1);
+        slot.send(PendingKeepAlive { context, caller, id, respond, _held });
         match mainstay_world::timeout(deadline.since(Instant::now()), outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_dropped)) => {
@@ -176,8 +183,8 @@ fn respond(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>, written: BatchRe
         }
         Err(error) => {
             for one in waiting {
-                pipeline.record_error("lease_keep_alive", &one.context, &error);
-                let _ = one.respond.send(Err(error.clone()));
+                let error = pipeline.record_error("lease_keep_alive", &one.context, error.clone());
+                let _ = one.respond.send(Err(error));
             }
         }
     }
@@ -244,7 +251,8 @@ mod tests {
             origin: Origin::Key(bytes::Bytes::from_static(b"k")),
             ..RequestContext::new(Identity::Anonymous, client, deadline, Priority::Urgent)
         };
-        PendingKeepAlive { context, caller, id, respond: oneshot::channel().0 }
+        let _held = crate::accounts::Account::unlisted().hold(Resource::KeepAlives, 1);
+        PendingKeepAlive { context, caller, id, _held, respond: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]

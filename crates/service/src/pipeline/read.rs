@@ -1,19 +1,32 @@
 //! The way of a read: admit, wait until this node's store is fresh enough, authorize, execute.
 
-use std::future::ready;
+use std::{future::ready, sync::Arc, time::Duration};
+
+use bytesize::ByteSize;
 
 use mainstay_consensus::Replica;
-use mainstay_kv::{LoadedValues, MissingValues, Operation, Site, SiteRole, Store, Txn};
+use mainstay_kv::{Operation, Site, SiteRole, Store, Txn};
+
+use mainstay_world::{self as world, Instant};
 
 use crate::{
+    accounts::{Account, connection::COUNTED_RESPONSE_BYTES_MIN},
     admission::{AdmissionPermit, request::RequestCost},
     auth::{authorizer::Caller, rules::Access},
     context::RequestContext,
-    error::ServiceError,
+    error::{
+        ServiceError,
+        limit::{Limit, RETRY_AFTER},
+    },
     pipeline::Pipeline,
     response::{Consistency, Freshness, ReadResult},
-    store_reader::values::read_with_values,
 };
+
+/// A larger response is encoded only after other tasks have had a turn.
+const LARGE_RESPONSE_BYTES: usize = 128 * 1024;
+
+/// The first and the longest pause of a read that waits for its client to receive other responses.
+const ROOM_PAUSES: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(200));
 
 impl Pipeline {
     /// Runs a read. `execute` returns its result and the store's revision at that time.
@@ -22,7 +35,7 @@ impl Pipeline {
         context: &RequestContext,
         (operation, access): (&'static str, Access<'_>),
         consistency: Consistency,
-        execute: impl FnOnce(&'a Replica) -> F,
+        execute: impl FnOnce(&'a Replica, Arc<Account>) -> F,
     ) -> Result<ReadResult<T>, ServiceError>
     where
         F: Future<Output = Result<(T, u64), ServiceError>>,
@@ -32,7 +45,7 @@ impl Pipeline {
         let cost =
             if consistency == Consistency::Stale { RequestCost::Local } else { RequestCost::Read };
         let permit = self.admit(context, access, cost).await;
-        let permit = permit.inspect_err(|error| self.record_error(operation, context, error))?;
+        let mut permit = permit.map_err(|error| self.record_error(operation, context, error))?;
         let freshness = match (consistency, context.stale_if_error) {
             (Consistency::Stale, _) => Freshness::Stale(log.staleness_across_sites()),
             // Only reads of keys may fall back: other responses cannot be marked as degraded.
@@ -52,10 +65,15 @@ impl Pipeline {
         }
         // Only now does this node know every revocation that preceded the request.
         if !self.is_still_authorized(&permit, access, freshness)? {
-            self.authorize(context, operation, access).await?;
+            let caller = self.authorize(context, operation, access).await?;
+            if permit.caller.is_none() {
+                let account = self.admit_now(context, &caller, access);
+                permit.account =
+                    account.map_err(|error| self.record_error(operation, context, error))?;
+            }
         }
         let epoch = self.epoch_to_confirm(freshness)?;
-        let result = execute(replica).await;
+        let result = execute(replica, Arc::clone(&permit.account)).await;
         replica.check_store()?;
         if let Some(epoch) = epoch {
             let last_release = |store: &Store| match access {
@@ -65,7 +83,9 @@ impl Pipeline {
             };
             log.confirm_read(epoch, last_release, context.deadline).await?;
         }
-        let (value, revision) = result?;
+        let (value, revision) = result.map_err(|error| {
+            if error.is_stopped() { self.record_error(operation, context, error) } else { error }
+        })?;
         Ok(ReadResult { value, revision, freshness })
     }
 
@@ -77,27 +97,70 @@ impl Pipeline {
         consistency: Consistency,
         read: impl FnOnce(&Store) -> Result<T, ServiceError>,
     ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
-        self.read(context, operation, consistency, |replica| {
+        self.read(context, operation, consistency, |replica, _account| {
             ready(replica.read(|store| Ok((read(store)?, store.revision()))))
         })
     }
 
-    /// As [`Self::read_store`], for a read that may need cold values.
-    pub(crate) fn read_values<T>(
+    /// Runs `attempt`, whose response has the `size` in bytes. If its client has not received its
+    /// other responses, the result is dropped, and read again when there is room.
+    pub(crate) async fn with_room<T, F>(
         &self,
         context: &RequestContext,
-        operation: (&'static str, Access<'_>),
-        consistency: Consistency,
-        read: impl Fn(&Store, &LoadedValues) -> Result<Result<T, ServiceError>, MissingValues>,
-    ) -> impl Future<Output = Result<ReadResult<T>, ServiceError>> {
-        self.read(context, operation, consistency, move |replica| {
-            let attempt = move |store: &Store, loaded: &LoadedValues| {
-                Ok(read(store, loaded)?.map(|found| (found, store.revision())))
-            };
-            async move {
-                read_with_values(replica, &self.in_flight, context.deadline, attempt).await?
+        account: &Account,
+        size: fn(&T) -> usize,
+        mut attempt: impl FnMut() -> F,
+    ) -> Result<(T, u64), ServiceError>
+    where
+        F: Future<Output = Result<(T, u64), ServiceError>>,
+    {
+        loop {
+            let found = attempt().await?;
+            let bytes = size(&found.0);
+            if bytes < COUNTED_RESPONSE_BYTES_MIN {
+                return Ok(found);
             }
-        })
+            let has_room =
+                || context.is_continuation || self.in_flight.check_unsent(account, bytes).is_ok();
+            // Boxed: rare, and it keeps the futures of reads small.
+            if bytes > LARGE_RESPONSE_BYTES && has_room() {
+                let turn = self.in_flight.take_sending_turn(account);
+                let turn = world::timeout(context.deadline.since(Instant::now()), turn);
+                Box::pin(turn).await.map_err(|_late| ServiceError::ReadTimeout)?;
+            }
+            if has_room() {
+                return Ok(found);
+            }
+            drop(found);
+            Box::pin(self.wait_for_room(context, account, bytes)).await?;
+        }
+    }
+
+    /// Waits until `account` has room for a response of `bytes`.
+    pub(super) async fn wait_for_room(
+        &self,
+        context: &RequestContext,
+        account: &Account,
+        bytes: usize,
+    ) -> Result<(), ServiceError> {
+        let (mut pause, until) = (ROOM_PAUSES.0, Instant::now() + context.wait_max(Instant::now()));
+        while let Err((own, share)) = self.in_flight.check_unsent(account, bytes) {
+            if Instant::now() + pause > until {
+                let usage = format!(
+                    "this client has not received {} of them, and may have {}",
+                    ByteSize(own),
+                    ByteSize(share)
+                );
+                return Err(self.in_flight.stats.refuse_for(
+                    Limit::ResponseBytes,
+                    Some(usage.into()),
+                    RETRY_AFTER,
+                ));
+            }
+            world::sleep(pause).await;
+            pause = ROOM_PAUSES.1.min(pause * 2);
+        }
+        Ok(())
     }
 
     /// Whether the permission check made at admission is still valid. The right to read keys

@@ -130,7 +130,7 @@ mod tests {
     use crate::context::{Identity, Priority};
 
     fn context(traceparent: &str) -> RequestContext {
-        let client = ([127, 0, 0, 1], 1).into();
+        let client: std::net::SocketAddr = ([127, 0, 0, 1], 1).into();
         let mut context =
             RequestContext::new(Identity::Anonymous, client, Instant::now(), Priority::Write);
         context.join_trace(traceparent.as_bytes());

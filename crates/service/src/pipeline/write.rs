@@ -53,10 +53,11 @@ impl Pipeline {
                 // Boxed: rare, and it keeps the futures of writes small.
                 Box::pin(self.change_once(context, &mut proposal, sample.as_mut())).await
             };
-            match &written {
-                Ok(_outcome) => self.record_allowed(operation, context, Some(&proposal.command)),
-                Err(error) => self.record_error(operation, context, error),
-            }
+            let written = written
+                .inspect(|written| {
+                    self.record_allowed(operation, context, Some((&proposal.command, written)))
+                })
+                .map_err(|error| self.record_error(operation, context, error));
             if let Some(sample) = &sample {
                 self.sampler.finish(sample, operation, written.is_err());
             }
@@ -104,9 +105,10 @@ impl Pipeline {
         context: &RequestContext,
         TypedCommand { command, output, .. }: TypedCommand<T>,
     ) -> Result<WriteResult<T>, ServiceError> {
+        let (account, cost) = (self.accounts.of_connection(context), cost(&command));
         let request =
-            AdmissionRequest::new(context, Some(caller), Access::Run(&command), cost(&command));
-        let mut permit = self.admission.permit(&request);
+            AdmissionRequest::new(context, (Some(caller), &account), Access::Run(&command), cost);
+        let mut permit = self.admission.permit(cost, Arc::clone(&account));
         self.admission.admit(&request, &mut permit).await?;
         let handling = ProposeOptions { is_urgent: permit.is_urgent, stopwatch: None };
         let (mut principal, auth_revision) = self.authorizer.signature(caller);
@@ -136,6 +138,12 @@ impl Pipeline {
             let was_throttled = admitted.as_ref().is_ok_and(|permit| permit.was_throttled);
             let stopwatch = sample.map(|sample| sample.admitted(was_throttled));
             (admitted?, stopwatch)
+        };
+        let _turn = if Self::may_be_costly(command, permit.caller.as_ref()) {
+            // Boxed, like the other rare steps.
+            Box::pin(self.check_cost(context, proposal, &mut permit)).await?
+        } else {
+            None
         };
         if context.dry_run {
             // Boxed: rare, and it keeps the futures of writes small.

@@ -10,6 +10,8 @@ use std::sync::{
 
 use mainstay_replica::memory_limit::MemoryLimit;
 
+use crate::accounts::{Holding, Resource, connection::Connection};
+
 const MIB: usize = 1024 * 1024;
 
 /// The memory for incomplete request bodies; clones share it.
@@ -18,6 +20,8 @@ pub struct BodyBudget {
     /// The sum of the bytes of all reservations.
     used: Arc<AtomicUsize>,
     bytes_max: usize,
+    /// The connection whose client gets only its share; `None` for small bodies.
+    connection: Option<Arc<Connection>>,
 }
 
 /// The buffer of one request in a [`BodyBudget`], released when dropped.
@@ -25,11 +29,16 @@ pub struct BodyBudget {
 pub struct BodyReservation {
     budget: BodyBudget,
     bytes: usize,
+    held: Option<Holding>,
 }
 
 /// A buffer does not fit into the [`BodyBudget`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the requests that are arriving have more than {} MiB; nothing was done", bytes_max / MIB)]
+#[error(
+    "the requests that are arriving have used up {} MiB, or this client its share of that; nothing \
+     was done",
+    bytes_max / MIB
+)]
 pub struct BudgetExceeded {
     bytes_max: usize,
 }
@@ -38,13 +47,19 @@ impl BodyBudget {
     /// The budget of a node with this limit.
     #[must_use]
     pub fn new(memory: MemoryLimit) -> Self {
-        Self { used: Arc::default(), bytes_max: memory.request_body_bytes() }
+        Self { used: Arc::default(), bytes_max: memory.request_body_bytes(), connection: None }
+    }
+
+    /// The same budget for the client of `connection`.
+    #[must_use]
+    pub fn of(&self, connection: Option<&Arc<Connection>>) -> Self {
+        Self { connection: connection.cloned(), ..self.clone() }
     }
 
     /// Starts to count the buffer of a request.
     #[must_use]
     pub fn reservation(&self) -> BodyReservation {
-        BodyReservation { budget: self.clone(), bytes: 0 }
+        BodyReservation { budget: self.clone(), bytes: 0, held: None }
     }
 
     /// The bytes that are reserved.
@@ -60,14 +75,24 @@ impl BodyReservation {
     /// # Errors
     /// It has grown beyond the budget, and the request has to be refused.
     pub fn resize(&mut self, bytes: usize) -> Result<(), BudgetExceeded> {
-        let BodyBudget { used, bytes_max } = &self.budget;
+        let BodyBudget { used, bytes_max, connection } = &self.budget;
         let before = std::mem::replace(&mut self.bytes, bytes);
+        if bytes == before {
+            return Ok(());
+        }
+        self.held = None;
+        let account = connection.as_ref().filter(|_connection| bytes > 0).map(|it| it.account());
+        let has_room = account.as_ref().is_none_or(|it| {
+            it.held(Resource::BodyBytes) + bytes as u64
+                <= it.share(Resource::BodyBytes, *bytes_max as u64)
+        });
+        self.held = account.map(|account| account.hold(Resource::BodyBytes, bytes as u64));
         if bytes < before {
             let total = used.fetch_sub(before - bytes, Ordering::Relaxed);
             assert!(total >= before, "the budget includes every reservation");
-        } else if bytes > before {
+        } else {
             let total = used.fetch_add(bytes - before, Ordering::Relaxed) + (bytes - before);
-            if total > *bytes_max {
+            if total > *bytes_max || !has_room {
                 return Err(BudgetExceeded { bytes_max: *bytes_max });
             }
         }

@@ -14,6 +14,7 @@ use mainstay_kv::{
 use mainstay_world::Instant;
 
 use crate::{
+    accounts::Account,
     admission::limits::{InFlightCounters, ResponseMemoryPermit},
     error::{ServiceError, limit::Limit},
     store_reader::{
@@ -56,6 +57,12 @@ pub struct ChunkedRange {
 }
 
 impl ChunkedRange {
+    /// Waits until more of the pairs may be encoded. Clients take turns, however many responses
+    /// each has.
+    pub async fn take_turn(&mut self) {
+        self.permit.take_sending_turn().await;
+    }
+
     /// The next pairs; `None` after the last ones.
     ///
     /// # Errors
@@ -72,6 +79,7 @@ impl ChunkedRange {
         };
         let len =
             self.kept.iter().zip(0..SLICE_KEYS).map(|(pair, _)| pair).take_while(fits).count();
+
         let pairs = self.kept.drain(..len).collect();
         let pairs = complete(pairs, Instant::now() + PART_TIMEOUT).await?;
         Ok(Some(pairs).filter(|pairs| !pairs.is_empty()))
@@ -96,6 +104,7 @@ impl ChunkedRange {
 /// Reads the ranges of one response.
 pub(crate) struct ChunkedRangeReader<'a> {
     in_flight: &'a Arc<InFlightCounters>,
+    account: &'a Arc<Account>,
     deadline: Instant,
     size: PairSize,
     /// The bytes that further ranges in key order may keep.
@@ -105,10 +114,11 @@ pub(crate) struct ChunkedRangeReader<'a> {
 impl<'a> ChunkedRangeReader<'a> {
     pub(crate) const fn new(
         in_flight: &'a Arc<InFlightCounters>,
+        account: &'a Arc<Account>,
         deadline: Instant,
         size: PairSize,
     ) -> Self {
-        Self { in_flight, deadline, size, keepable_bytes: KEPT_BYTES_MAX }
+        Self { in_flight, account, deadline, size, keepable_bytes: KEPT_BYTES_MAX }
     }
 
     /// Runs a query; also returns the store's revision at that time.
@@ -118,11 +128,12 @@ impl<'a> ChunkedRangeReader<'a> {
         query: &RangeQuery,
     ) -> Result<(ChunkedRange, u64), ServiceError> {
         let (in_flight, deadline) = (&**self.in_flight, self.deadline);
-        let read = RangeRead { query, in_flight, deadline, page: None };
+        let read = RangeRead { query, in_flight, account: self.account, deadline, page: None };
         if !query.is_plain() || query.count_only || query.range.end == RangeEnd::Single {
             let (result, revision) = read.run(store_reader).await?;
-            return Ok((self.keep_whole(result)?, revision));
+            return Ok((self.keep_whole(result).await?, revision));
         }
+        read.wait_for_first_slice(store_reader).await?;
         let mut restarts = 0;
         loop {
             match self.scan(store_reader, &read).await {
@@ -136,15 +147,27 @@ impl<'a> ChunkedRangeReader<'a> {
         }
     }
 
-    fn keep_whole(&self, result: RangeOutcome) -> Result<ChunkedRange, ServiceError> {
+    async fn keep_whole(&self, result: RangeOutcome) -> Result<ChunkedRange, ServiceError> {
         let RangeOutcome { pairs, more, count } = result;
-        let pairs: Vec<StoredPair> = pairs.into_iter().map(StoredPair::from).collect();
-        let mut permit = ResponseMemoryPermit::new(self.in_flight);
-        if !permit.try_grow(pairs_bytes(&pairs)) {
-            return Err(self.in_flight.stats.refuse(Limit::ResponseBytes));
+        let (kept, permit) = (
+            VecDeque::with_capacity(pairs.len()),
+            ResponseMemoryPermit::new(self.in_flight, self.account),
+        );
+        let mut parts = ChunkedRange { more, count, bytes: 0, kept, permit, rest: None };
+        let mut left = pairs.into_iter();
+        loop {
+            let slice: Vec<_> =
+                (0..SLICE_KEYS).zip(&mut left).map(|(_, pair)| StoredPair::from(pair)).collect();
+            if !parts.permit.try_grow(pairs_bytes(&slice)) {
+                return Err(self.in_flight.stats.refuse(Limit::ResponseBytes));
+            }
+            parts.bytes += self.measure(&slice);
+            parts.kept.extend(slice);
+            if left.len() == 0 {
+                return Ok(parts);
+            }
+            parts.permit.take_turn().await;
         }
-        let bytes = self.measure(&pairs);
-        Ok(ChunkedRange { more, count, bytes, kept: pairs.into(), permit, rest: None })
     }
 
     async fn scan(
@@ -153,7 +176,8 @@ impl<'a> ChunkedRangeReader<'a> {
         read: &RangeRead<'_>,
     ) -> Result<(ChunkedRange, u64), ServiceError> {
         let limit = if read.query.limit == 0 { u64::MAX } else { read.query.limit };
-        let (kept, permit) = (VecDeque::new(), ResponseMemoryPermit::new(self.in_flight));
+        let (kept, permit) =
+            (VecDeque::new(), ResponseMemoryPermit::new(self.in_flight, self.account));
         let mut parts = ChunkedRange { more: false, count: 0, bytes: 0, kept, permit, rest: None };
         let (mut slice, mut first_revision) = (read.query.clone(), None);
         loop {
@@ -251,7 +275,8 @@ mod tests {
     ) -> Result<ChunkedRange, ServiceError> {
         let deadline = Instant::now() + Duration::from_secs(60);
         let size: PairSize = |pair, _value_len| pair.key.len();
-        let mut reader = ChunkedRangeReader { in_flight, deadline, size, keepable_bytes };
+        let account = &Account::unlisted();
+        let mut reader = ChunkedRangeReader { in_flight, account, deadline, size, keepable_bytes };
         Ok(reader.read(store, query).await?.0)
     }
 

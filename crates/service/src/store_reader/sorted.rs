@@ -46,8 +46,30 @@ impl RangeRead<'_> {
             None => self.sorted_in_slices(reader, reservation).await?,
         };
         let StoredRange { pairs, more, count } = result;
-        reservation.hold(pairs_bytes(&pairs))?;
-        Ok((RangeOutcome { pairs: complete(pairs, self.deadline).await?, more, count }, revision))
+        let pairs = self.complete_in_slices(pairs, reservation).await?;
+        Ok((RangeOutcome { pairs, more, count }, revision))
+    }
+
+    /// Gives the pairs of the response their values, if it has any.
+    async fn complete_in_slices(
+        &self,
+        pairs: Vec<StoredPair>,
+        reservation: &mut ResponseReservation<'_>,
+    ) -> Result<Vec<KeyValue>, ServiceError> {
+        let wanted =
+            |pair: StoredPair| if self.query.keys_only { pair.without_value.into() } else { pair };
+        let (mut completed, mut bytes) = (Vec::with_capacity(pairs.len()), 0);
+        let mut left = pairs.into_iter();
+        loop {
+            let slice: Vec<_> = left.by_ref().take(FEW_KEYS).map(wanted).collect();
+            bytes += pairs_bytes(&slice);
+            reservation.hold(bytes)?;
+            completed.extend(complete(slice, self.deadline).await?);
+            if left.len() == 0 {
+                return Ok(completed);
+            }
+            self.yield_between_slices().await?;
+        }
     }
 
     async fn sorted_in_slices(
@@ -119,9 +141,6 @@ impl RangeRead<'_> {
         self.sort(&mut result.pairs).await?;
         result.more = result.pairs.len() > limit;
         result.pairs.truncate(limit);
-        if query.keys_only {
-            result.pairs = result.pairs.into_iter().map(|pair| pair.without_value.into()).collect();
-        }
         Ok((result, first_revision.unwrap_or_default()))
     }
 
@@ -177,6 +196,7 @@ mod tests {
     use mainstay_world::Instant;
 
     use super::*;
+    use crate::accounts::Account;
     use crate::{
         admission::limits::{InFlightCounters, InFlightLimits},
         tests::store::TestStore,
@@ -200,7 +220,13 @@ mod tests {
         }
         let in_flight = InFlightCounters::new(InFlightLimits::default());
         let deadline = Instant::now() + Duration::from_secs(60);
-        let read = RangeRead { query: &query, in_flight: &in_flight, deadline, page: None };
+        let read = RangeRead {
+            query: &query,
+            in_flight: &in_flight,
+            account: &Account::unlisted(),
+            deadline,
+            page: None,
+        };
         let (result, _revision) = read.run(&counted).await.expect("is read");
         assert_eq!(result, counted.0.read(|store| store.range(&query)).expect("the same"));
         counted.1.load(Ordering::Relaxed)
@@ -216,7 +242,7 @@ mod tests {
         };
         let filtered = RangeQuery { min_mod_revision: 9, ..RangeQuery::new(KeyRange::all()) };
         for query in [oldest, filtered] {
-            assert_eq!(holds(100, query.clone()).await, 1);
+            assert_eq!(holds(100, query.clone()).await, 2, "one finds out that they are few");
             assert!(holds(20_000, query).await > 4);
         }
     }

@@ -1,7 +1,7 @@
 //! Plans from which revision the pairs of a large transaction are read, so that its outcome need
 //! not contain them.
 
-use mainstay_kv::{Operation, OperationOutcome, RangeQuery, Txn, TxnOutcome};
+use mainstay_kv::{Operation, OperationOutcome, RangeEnd, RangeQuery, Txn, TxnOutcome};
 
 use crate::response::has_written;
 
@@ -101,6 +101,24 @@ fn may_write(operation: &Operation) -> bool {
         Operation::Put(_) | Operation::Delete(_) => true,
         Operation::Txn(nested) => !nested.is_read_only(),
     }
+}
+
+/// A branch with at most this many operations on single keys is not expected to be refused.
+const FEW_OPERATIONS: usize = 4;
+
+/// Whether the response to `txn` may need [`Service::txn_in_parts`](crate::Service::txn_in_parts).
+#[must_use]
+pub fn may_need_parts(txn: &Txn) -> bool {
+    let is_open_ended = |operation: &Operation| match operation {
+        Operation::Range(query) => !query.count_only && query.range.end != RangeEnd::Single,
+        Operation::Delete(delete) => delete.want_previous && delete.range.end != RangeEnd::Single,
+        Operation::Put(_) => false,
+        Operation::Txn(_) => true,
+    };
+    let has_pairs = |operation: &&Operation| !matches!(operation, Operation::Put(_));
+    [&txn.success, &txn.failure].into_iter().any(|branch| {
+        branch.iter().any(is_open_ended) || branch.iter().filter(has_pairs).count() > FEW_OPERATIONS
+    })
 }
 
 #[cfg(test)]

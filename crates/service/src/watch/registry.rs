@@ -7,7 +7,10 @@ use std::{collections::BTreeMap, net::SocketAddr, sync::Arc};
 use mainstay_kv::KeyRange;
 use parking_lot::Mutex;
 
-use crate::watch::{inbox::Inbox, selector::Selector};
+use crate::{
+    accounts::{Account, Resource},
+    watch::{inbox::Inbox, selector::Selector},
+};
 
 /// The watches that are compared with a key before other tasks run.
 const SLICE_WATCHES: usize = 8_192;
@@ -23,10 +26,14 @@ pub struct Watcher {
     pub range: KeyRange,
 }
 
+/// The heap that a watch takes in all maps together. Maps that grow at one end are little more than
+/// half full.
+pub(super) const WATCH_BYTES: usize = 288;
+
 /// Who has opened watches; shared by those of a set.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub(crate) struct WatchClient {
-    pub(crate) user: String,
+    pub(crate) account: Arc<Account>,
     pub(crate) address: SocketAddr,
 }
 
@@ -41,9 +48,16 @@ struct Registered {
     last_number: u64,
 }
 
+/// What a watch counts for its client, as if it shared its keys with no other.
+fn charged_bytes(selector: &Selector) -> u64 {
+    (WATCH_BYTES + selector.bytes()) as u64
+}
+
 impl WatcherRegistry {
     /// Adds a watch; returns the number by which it is removed.
     pub(crate) fn add(&self, client: Arc<WatchClient>, selector: Arc<Selector>) -> u64 {
+        client.account.add(Resource::Watches, 1);
+        client.account.add(Resource::WatchBytes, charged_bytes(&selector));
         let mut all = self.0.lock();
         all.last_number += 1;
         let number = all.last_number;
@@ -52,7 +66,9 @@ impl WatcherRegistry {
     }
 
     pub(crate) fn remove(&self, number: u64) {
-        self.0.lock().watches.remove(&number);
+        let Some((client, selector)) = self.0.lock().watches.remove(&number) else { return };
+        client.account.subtract(Resource::Watches, 1);
+        client.account.subtract(Resource::WatchBytes, charged_bytes(&selector));
     }
 
     /// The number of open watches.
@@ -94,7 +110,12 @@ impl WatcherRegistry {
                     let is_watching = selector.range.contains(key);
                     count += usize::from(is_watching);
                     if is_watching && first.len() < limit {
-                        let (user, range) = (client.user.clone(), selector.range.clone());
+                        let user = if client.account.is_user() {
+                            client.account.name.to_string()
+                        } else {
+                            String::new()
+                        };
+                        let range = selector.range.clone();
                         first.push(Watcher { user, client: client.address, range });
                     }
                 }

@@ -38,6 +38,11 @@ impl Selector {
         }))
     }
 
+    /// Its memory.
+    pub(crate) fn bytes(&self) -> usize {
+        bytes(&self.range)
+    }
+
     /// What tells selectors of one range apart.
     pub(crate) const fn options(&self) -> [bool; 3] {
         [self.previous, self.no_put, self.no_delete]

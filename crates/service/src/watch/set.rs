@@ -12,11 +12,13 @@ mod progress;
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
+    pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
 };
 
-use mainstay_world::planted;
+use mainstay_world::{planted, sleep};
+use tokio::time::Sleep;
 
 use self::{
     catch_up::CatchUp,
@@ -24,6 +26,7 @@ use self::{
     progress::{ProgressSchedule, ProgressTimer},
 };
 use crate::{
+    accounts::Account,
     auth::authorizer::Caller,
     error::ServiceError,
     watch::{
@@ -33,17 +36,17 @@ use crate::{
         inbox::{Inbox, WatchAddress},
         permit::WatchPermits,
         queue::Taken,
-        registry::WatchClient,
+        registry::{WATCH_BYTES, WatchClient},
         revision::WatchEventBatch,
         selector::Selector,
         slices::Pace,
     },
 };
 
-/// The heap that a set takes with the first nodes of its maps, that a watch takes in all maps
-/// together, and that its progress adds. Maps that grow at one end are little more than half full.
+/// The heap that a set takes with the first nodes of its maps, and that the progress of a watch
+/// adds.
 const SET_BYTES: usize = 2_560;
-const WATCH_BYTES: usize = 288;
+
 const PROGRESS_BYTES: usize = 32;
 
 /// The steps that a set takes without waiting for a turn, after a time without work.
@@ -83,6 +86,8 @@ pub struct WatchSet {
     interruptions: u64,
     sweep: Option<Sweep>,
     pace: Pace,
+    /// Runs while its client is beyond the bytes that its roles may use.
+    pause: Option<Pin<Box<Sleep>>>,
     /// Whether the owner has handled a request since the last poll.
     had_request: bool,
     /// Inbox, catching up and sweep take turns; this one had the last.
@@ -128,6 +133,7 @@ impl WatchSet {
             future_starts: BTreeSet::new(),
             sweep: None,
             pace: Pace::new(FREE_STEPS),
+            pause: None,
             had_request: false,
             source: 0,
         }
@@ -139,7 +145,7 @@ impl WatchSet {
         &mut self,
         id: i64,
         request: &WatchRequest,
-        caller: Caller,
+        (caller, account): (Caller, Arc<Account>),
         address: SocketAddr,
     ) -> Result<u64, ServiceError> {
         let selector = self.hub.selector(request)?;
@@ -147,8 +153,8 @@ impl WatchSet {
         self.hub.in_flight().reserve_watch_bytes(watch_bytes(&progress))?;
         self.remove(id);
         self.progress.start(id, &mut progress);
-        let client = WatchClient { user: caller.user().to_owned(), address };
-        self.client.take_if(|last| **last != client);
+        self.client.take_if(|last| last.account.key != account.key || last.address != address);
+        let client = WatchClient { account, address };
         let client = Arc::clone(self.client.get_or_insert_with(|| Arc::new(client)));
         let member = Member {
             registration: self.hub.registry().add(client, Arc::clone(&selector)),
@@ -214,6 +220,10 @@ impl WatchSet {
     /// The next message of any watch, with the id of that watch.
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<(i64, WatchSetMessage)> {
         let had_request = std::mem::take(&mut self.had_request);
+        if let Some(pause) = &mut self.pause {
+            ready!(pause.as_mut().poll(context));
+            self.pause = None;
+        }
         loop {
             if let Some(message) = ready!(self.poll_outgoing(context)) {
                 return Poll::Ready(message);
@@ -237,6 +247,8 @@ impl WatchSet {
                 Some((id, WatchSetMessage::Changes(revisions))) => {
                     let bytes: usize = revisions.iter().map(WatchEventBatch::bytes).sum();
                     self.pace.spend(bytes / BYTES_PER_STEP);
+                    let pause = self.client.as_ref().and_then(|it| it.account.sending_pause());
+                    self.pause = pause.map(|pause| Box::pin(sleep(pause)));
                     if let Some(revisions) = self.unless_copy_is_large(id, revisions, bytes) {
                         return Poll::Ready((id, WatchSetMessage::Changes(revisions)));
                     }

@@ -89,7 +89,9 @@ impl Setup {
 }
 
 fn add(set: &mut WatchSet, id: i64, request: &WatchRequest) -> Result<u64, ServiceError> {
-    set.insert(id, request, Caller::for_tests("ann", 1), ([127, 0, 0, 1], 7).into())
+    let account =
+        crate::accounts::Accounts::new().find(crate::accounts::key_of_user("ann"), || "ann".into());
+    set.insert(id, request, (Caller::for_tests("ann", 1), account), ([127, 0, 0, 1], 7).into())
 }
 
 fn prefix(prefix: &'static str) -> KeyRange {

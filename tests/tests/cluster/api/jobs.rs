@@ -224,7 +224,14 @@ async fn a_job_that_waits_for_a_paused_member_is_cancelled_through_another_node(
     cluster[0].kill().await;
     let partial = ask(&owner, "POST", &format!("/v1/cluster/scrub?{WAIT}"), nothing).await;
     assert_eq!(partial["error"], "the member n1 was not verified", "{partial}");
-    let change = json!({"settings": {"client_rate": 4321}});
+    let stored =
+        ask(&other, "PUT", "/v1/cluster/protection", &json!({"settings": {"client_rate": 4321}}))
+            .await;
+    assert!(
+        stored["errors"]["n1"].is_string(),
+        "it gets a stored setting when it returns: {stored}"
+    );
+    let change = json!({"settings": {"concurrency": 4000}});
     let refused = other.request("PUT", "/v1/cluster/protection").json(&change).response().await;
     assert_eq!(refused.expect_problem(503, "member_unreachable").took_effect, "yes");
     let limits = ask(&other, "GET", "/v1/cluster/protection", nothing).await;

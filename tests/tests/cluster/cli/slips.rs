@@ -26,7 +26,7 @@ async fn a_failed_program_in_a_pipe_an_empty_variable_and_an_ignored_dry_run_wri
         ("mainstay elect ''", "the name is empty"),
         ("mainstay role grant-permission app read app/ prefix", "write --prefix"),
         ("mainstay restore-keys --prefix app/ --revision 0", "--revision"),
-        ("export MAINSTAY_DRY_RUN=yes; mainstay del config", "does not read MAINSTAY_DRY_RUN"),
+        ("export MAINSTAY_DRY_RUN=yes; mainstay compact 7", "does not read MAINSTAY_DRY_RUN"),
     ] {
         work.refuses(&format!("{script} --endpoints 127.0.0.1:{port}"), words).await;
     }

@@ -19,13 +19,13 @@ const TESTED: [(&str, usize); 22] = [
     // The tests of the runbook build their clusters with these two guides.
     ("production-sites.md", 5),
     ("production.md", 4),
-    ("protection.md", 3),
     ("read-only.md", 2),
     ("reliability.md", 5),
     // `tests/kubernetes/scenarios/guide.py` follows this guide.
     ("replacing-etcd.md", 13),
     ("restore.md", 6),
     ("security.md", 4),
+    ("sharing.md", 9),
     // The tests of `chaos` run five blocks, and the long run plays the scenario of the other two.
     ("simulating-failures.md", 7),
     ("sites.md", 12),

@@ -18,7 +18,7 @@ async fn the_guide_to_operations_checks_reconfigures_and_restarts_a_cluster() {
     guide.run_and_see(&mut runner, "mainstay doctor", &["link n3", "disk n1"]).await;
 
     let quota = r#""quota_bytes":"8589934592""#;
-    guide.run_and_see(&mut runner, "/v1/cluster/settings", &[quota]).await;
+    guide.run_and_see(&mut runner, "mainstay settings", &["quota_bytes 8589934592"]).await;
     wait_for_output(&runner, "curl http://10.0.0.3:2379/v1/cluster/settings", quota).await;
 
     // The port for metrics responds only if the restart has really happened.

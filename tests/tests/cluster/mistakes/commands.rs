@@ -22,10 +22,12 @@ const SAMPLES: &[&str] = &[
     "restore-keys --prefix app/ --exclude app/b --revision REVISION --yes",
     "lease grant 1h --id 8",
     "lease revoke 7",
+    "lease revoke --of-user ann",
     "lease keep-alive 7 --once",
     "lock --limit 2 --ttl 1m new true",
     "elect --value VALUE new true",
     "read-only on",
+    "settings quota_warning_percent=70",
     "protection client_rate=80000 --node n1",
     "scrub n1",
     "leader transfer n1",
@@ -38,6 +40,7 @@ const SAMPLES: &[&str] = &[
     "user grant-role ann idle",
     "user revoke-role ann app",
     "role add new",
+    "role limit app watches=7 requests=200/s",
     "role delete app",
     "role grant-permission idle write app/ --prefix",
     "role grant-permission idle write app/a app/b",
@@ -64,7 +67,7 @@ const SAMPLES: &[&str] = &[
 /// The commands that need no sample, with their subcommands, and why.
 const EXCLUDED: [(&str, &str); 2] = [
     (
-        "get, watch, explain, status, doctor, health, detector, repairs, refusals, lease list, \
+        "get, watch, explain, status, top, doctor, health, detector, repairs, refusals, lease list, \
          lease show, member list, backup status, backup list, backup verify, backup lost-writes, \
          backup key list, dr status, dr history, auth status, user get, user list, role get, \
          role list, config check, tls list, snapshot status, lost-writes, check-etcd, completion",

@@ -73,6 +73,14 @@ const SAMPLES: &[(&str, &str, &str, &str)] = &[
         "",
         r#"{"read_only": true, "quota_warning_percent": 70}"#,
     ),
+    (
+        "storeProtection",
+        "/v1/cluster/protection/stored",
+        "",
+        r#"{"settings": {"client_rate": 80000}}"#,
+    ),
+    ("limitRole", "/v1/auth/roles/app/limits", "", r#"{"watches": 7, "requests": "200/s"}"#),
+    ("revokeLeasesOfUser", "/v1/leases?user=ann", "", ""),
     ("changeProtection", "/v1/protection", "", r#"{"settings": {"client_rate": 80000}}"#),
     (
         "changeClusterProtection",

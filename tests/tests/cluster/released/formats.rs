@@ -40,6 +40,11 @@ const FORMAT_7: &[u8] = include_bytes!("format-7.tar.gz");
 /// cluster, whose directory is `n1`, was restored from the first put at revision 2, and has put `later`.
 const FORMAT_8: &[u8] = include_bytes!("format-8.tar.gz");
 
+/// Another one, an archive and a saved snapshot: the role `app` of the user `ann` has `leases=1`
+/// and a limit on space, `client_rate` is stored, and `ann` has one lease after root has revoked an
+/// earlier one.
+const FORMAT_8_LIMITS: &[u8] = include_bytes!("format-8-limits.tar.gz");
+
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_stored_example_of_format_3_opens_with_its_users_sites_and_archive() {
@@ -216,6 +221,32 @@ async fn the_stored_example_of_format_7_restores_the_owners_of_leases_and_their_
                 .until_available()
                 .await
                 .expect_status(status);
+        }
+        cluster.kill_all().await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn the_stored_example_of_format_8_restores_its_limits() {
+    let mut cluster = Cluster::planned(PROGRAM, 1).await;
+    unpack(FORMAT_8_LIMITS, cluster.directory());
+    for source in ["archive", "saved.snapshot"] {
+        let from = cluster.directory().join(source).display().to_string();
+        let into = format!("{from}-restored");
+        let words = ["restore", "--from", &from, "--into", &into, "--name", "n1", "--yes"];
+        CommandLine::new(PROGRAM).run(&words).await.expect_exit(0);
+        (cluster[0].plan.data_dir, cluster[0].plan.bootstrap) = (into.into(), String::new());
+        cluster.start(0);
+        cluster[0].wait_until_started().await;
+        let token = log_in(cluster[0].client(), "root", "root").await;
+        for (path, stored) in [
+            ("/v1/auth/roles/app", r#""limit":"leases","max":1,"used":1"#),
+            ("/v1/protection", r#""stored":["client_rate"]"#),
+        ] {
+            let request = cluster[0].client().request("GET", path).header("Authorization", &token);
+            let text = request.until_available().await.text();
+            assert!(text.contains(stored), "{text}");
         }
         cluster.kill_all().await;
     }

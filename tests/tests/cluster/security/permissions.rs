@@ -137,7 +137,9 @@ fn document(id: &str) -> Value {
     match id {
         "txn" => json!({"success": [{"range": key}]}),
         "compact" => json!({"revision": "1"}),
-        "restoreKeys" | "restoreKeysFromBackup" => {
+        "restoreKeys" => json!({"prefixes": [base64("KEY")], "revision": "1"}),
+        "limitRole" => json!({"leases": 1}),
+        "restoreKeysFromBackup" => {
             json!({"prefixes": [base64("none")], "revision": "1"})
         }
         "grantPermission" => json!({"keys": key, "access": "read"}),
@@ -174,6 +176,7 @@ async fn is_refused_natively(
         _ if path.starts_with("/v1/auth/") && method != "GET" && id != "logIn" => "?dry_run=true",
         "acquireLock" => "?ttl_ms=1000",
         "releaseLock" => "?token=1",
+        "revokeLeasesOfUser" => "?user=USER&dry_run=true",
         "watch" => "?key=KEY",
         "addMember" => "?dry_run=true",
         _ => "",

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use clap::{Args, Subcommand, ValueEnum};
+use mainstay_admin::tables::limit_text;
 use mainstay_client::{
     AuthChange, Client, KeyAccess, Permission, Role,
     command::{KeyRange, RangeEnd},
@@ -10,6 +11,7 @@ use mainstay_client::{
 use crate::{
     commands::auth::enable::{add_name, change_auth},
     exit::{Exit, UsageError},
+    flags::assignment::{by_key, parse_assignment},
     output::{Output, format::legible_line, stdio, table::Table},
 };
 
@@ -51,7 +53,22 @@ enum RoleCommand {
         #[command(flatten)]
         keys: KeysArguments,
     },
-    /// Show the permissions of a role
+    /// Limit what the users of a role may use together
+    #[command(
+        after_help = "space:    all versions of the keys that the role may write, and its users' leases\n\
+    requests: per second on each node; 0 blocks the role, except that its leases are renewed\n\
+    bytes:    per second, received and sent by each node\n\
+    watches:  open on each node\n\
+    leases:   in the cluster"
+    )]
+    Limit {
+        /// The role
+        role: String,
+        /// The limits to change, as in space=64MiB or requests=200/s; the value off removes one
+        #[arg(value_name = "LIMIT=VALUE", required = true, value_parser = parse_assignment)]
+        limits: Vec<(String, String)>,
+    },
+    /// Show the permissions and limits of a role
     Get {
         /// The role
         name: String,
@@ -147,20 +164,46 @@ pub(crate) async fn run(
         RoleCommand::RevokePermission { role, keys } => {
             AuthChange::RevokePermission { role, keys: keys.range()? }
         }
+        RoleCommand::Limit { role, limits } => return limit(&role, &limits, client, output).await,
         RoleCommand::Get { name } => return show(&[client.role(&name).await?.value], output),
         RoleCommand::List => return show(&client.roles().await?.value, output),
     };
     change_auth(&change, client, output).await
 }
 
+async fn limit(
+    role: &str,
+    limits: &[(String, String)],
+    client: &Client,
+    output: Output,
+) -> anyhow::Result<Exit> {
+    let changed = client.limit_role(role, &by_key(limits)?).await?.value;
+    // The change is made, so a failure to read it back is no error of the command.
+    if client.auth_status().await.is_ok_and(|status| !status.value.enabled) {
+        stdio::note("authentication is disabled, so the limits of roles apply to nobody yet");
+    }
+    match client.role(role).await {
+        Ok(role) => show(&[role.value], output),
+        Err(_unread) => {
+            stdio::show_text(output, &changed, "the limits are changed").map(|()| Exit::Done)
+        }
+    }
+}
+
 fn show(roles: &[Role], output: Output) -> anyhow::Result<Exit> {
     let mut text = String::new();
-    let mut table = Table::new(&["ROLE", "PERMISSIONS"]).with_whole_last_column();
+    let mut table = Table::new(&["ROLE", "LIMITS", "PERMISSIONS"]).with_whole_last_column();
     for role in roles {
         let permissions: Vec<String> = role.permissions.iter().map(described).collect();
         text += &format!("{}\n", legible_line(&role.name));
         text.extend(permissions.iter().map(|it| format!("  {}\n", legible_line(it))));
-        table.row([role.name.clone(), permissions.join("; ")]);
+        let limits: Vec<String> = role.limits.iter().map(limit_text).collect();
+        text.extend(limits.iter().map(|it| format!("  limit {it}\n")));
+        table.row([
+            role.name.clone(),
+            if limits.is_empty() { "-".to_owned() } else { limits.join(", ") },
+            permissions.join("; "),
+        ]);
     }
     stdio::show(output, &roles, &text, table)
 }

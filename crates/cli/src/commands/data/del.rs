@@ -70,7 +70,13 @@ pub(crate) async fn run(
             .await?
             .value
     };
-    let text = format!("deleted {}, revision {}", count(deleted.deleted, "key"), deleted.revision);
+    let keys = count(deleted.deleted, "key");
+    let text = if arguments.write.dry_run {
+        format!("{keys} would be deleted")
+    } else {
+        format!("deleted {keys}, revision {}", deleted.revision)
+    };
+    let (document, text) = arguments.write.marked(json!(deleted), text, output);
     let table = Table::of_row([("DELETED", &deleted.deleted), ("REVISION", &deleted.revision)]);
-    stdio::show(output, &json!(deleted), &text, table)
+    stdio::show(output, &document, &text, table)
 }

@@ -80,6 +80,9 @@ pub(crate) struct EncodingArguments {
     /// Show keys and values in base64
     #[arg(long, env = "MAINSTAY_BASE64")]
     base64: bool,
+    /// With --output json, give keys and values that are UTF-8 as key_text and value_text
+    #[arg(long, env = "MAINSTAY_TEXT", conflicts_with_all = ["hex", "base64"])]
+    text: bool,
 }
 
 impl From<ConsistencyArgument> for Consistency {
@@ -92,6 +95,20 @@ impl From<ConsistencyArgument> for Consistency {
 }
 
 impl EncodingArguments {
+    /// A pair as JSON.
+    pub(crate) fn json(self, pair: &KeyValue) -> serde_json::Value {
+        let mut json = pair_json(pair);
+        for (name, bytes) in [("key", &pair.key), ("value", &pair.value)] {
+            if let (true, Ok(text), Some(object)) =
+                (self.text, str::from_utf8(bytes), json.as_object_mut())
+            {
+                object.remove(name);
+                object.insert(format!("{name}_text"), text.into());
+            }
+        }
+        json
+    }
+
     pub(crate) const fn encoding(self) -> Encoding {
         if self.hex {
             Encoding::Hex
@@ -134,7 +151,7 @@ async fn one(arguments: GetArguments, client: &Client, output: Output) -> anyhow
             screen.json(&serde_json::json!({
                 "revision": response.header.revision.to_string(),
                 "count": pairs.len().to_string(),
-                "pairs": pairs.iter().map(pair_json).collect::<Vec<_>>(),
+                "pairs": pairs.iter().map(|pair| arguments.encoding.json(pair)).collect::<Vec<_>>(),
             }))?;
         }
         (_, None) => {}
@@ -213,7 +230,7 @@ async fn many(arguments: GetArguments, client: &Client, output: Output) -> anyho
                     if !(is_first && index == 0) {
                         screen.write_all(b",")?;
                     }
-                    serde_json::to_writer(&mut screen, &pair_json(pair))
+                    serde_json::to_writer(&mut screen, &arguments.encoding.json(pair))
                         .map_err(io::Error::from)?;
                 }
             }

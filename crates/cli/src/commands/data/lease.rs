@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use mainstay_client::{Client, Deleted, Lease, LeaseGranted, diagnosis::text::count};
+use mainstay_client::{
+    Client, Deleted, Lease, LeaseGranted, LeasesRevoked, diagnosis::text::count,
+};
 use mainstay_world::{sleep, whole_ms};
 use serde_json::json;
 
@@ -14,13 +16,16 @@ use crate::{
         Output,
         format::{Encoding, escaped, parse_duration, show_ms},
         stdio,
-        table::Table,
+        table::{Table, or_dash},
     },
 };
 
 /// The number of renewals within a time to live. With three, two renewals in a row may fail without
 /// the lease expiring.
 const RENEWALS: u32 = 3;
+
+/// The most calls that revoke the leases of a user; enough for all that a store can hold.
+const REVOCATION_CALLS_MAX: u32 = 200;
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaseArguments {
@@ -45,7 +50,11 @@ enum LeaseCommand {
     /// Revoke a lease and delete its keys
     Revoke {
         /// The lease, in decimal or as etcdctl prints it
-        id: LeaseId,
+        #[arg(required_unless_present = "of_user")]
+        id: Option<LeaseId>,
+        /// Revoke all leases that this user has granted
+        #[arg(long, value_name = "NAME", conflicts_with = "id")]
+        of_user: Option<String>,
     },
     /// Renew a lease repeatedly until interrupted
     KeepAlive {
@@ -56,7 +65,11 @@ enum LeaseCommand {
         once: bool,
     },
     /// List all leases
-    List,
+    List {
+        /// List only the leases that this user has granted
+        #[arg(long, env = "MAINSTAY_OF_USER", value_name = "NAME")]
+        of_user: Option<String>,
+    },
     /// Show a lease and its keys
     Show {
         /// The lease, in decimal or as etcdctl prints it
@@ -71,7 +84,7 @@ impl LeaseArguments {
             LeaseCommand::Grant { .. }
             | LeaseCommand::Revoke { .. }
             | LeaseCommand::KeepAlive { .. } => true,
-            LeaseCommand::List | LeaseCommand::Show { .. } => false,
+            LeaseCommand::List { .. } | LeaseCommand::Show { .. } => false,
         }
     }
 }
@@ -89,7 +102,10 @@ pub(crate) async fn run(
             }
             show_granted(lease, "granted", output)
         }
-        LeaseCommand::Revoke { id } => {
+        LeaseCommand::Revoke { id: None, of_user } => {
+            revoke_of(&of_user.unwrap_or_default(), client, output).await
+        }
+        LeaseCommand::Revoke { id: Some(id), .. } => {
             let id = id.checked(client, output).await?;
             let revoked = client.lease_revoke(id).await?.value;
             let Deleted { deleted, revision } = revoked;
@@ -109,7 +125,7 @@ pub(crate) async fn run(
                 sleep(Duration::from_millis(lease.ttl_ms) / RENEWALS).await;
             }
         }
-        LeaseCommand::List => list(client, output).await,
+        LeaseCommand::List { of_user } => list(of_user.as_deref(), client, output).await,
         LeaseCommand::Show { id } => {
             let id = id.checked(client, output).await?;
             show(&client.lease(id).await?.value, output)
@@ -124,8 +140,36 @@ fn show_granted(lease: LeaseGranted, verb: &str, output: Output) -> anyhow::Resu
     stdio::show(output, &json!({ "id": id, "ttl_ms": lease.ttl_ms }), &text, table)
 }
 
-async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
-    let response = client.leases().await?;
+async fn revoke_of(user: &str, client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let mut step = client.revoke_leases_of(user).await?.value;
+    let mut revoked = step.revoked;
+    for _call in 1..REVOCATION_CALLS_MAX {
+        if !step.more {
+            break;
+        }
+        step = client.revoke_leases_of(user).await?.value;
+        revoked += step.revoked;
+    }
+    if step.more {
+        stdio::note(
+            "the user still has leases; if it keeps granting new ones, block its role with \
+             mainstay role limit ROLE requests=0",
+        );
+    }
+    let text = format!("revoked {} of {}", count(revoked, "lease"), escaped(user.as_bytes()));
+    stdio::show(
+        output,
+        &LeasesRevoked { revoked, more: step.more },
+        &text,
+        Table::of_row([("REVOKED", &revoked)]),
+    )
+}
+
+async fn list(user: Option<&str>, client: &Client, output: Output) -> anyhow::Result<Exit> {
+    let response = match user {
+        Some(user) => client.leases_of(user).await?,
+        None => client.leases().await?,
+    };
     let ids: Vec<_> = response.value.iter().map(u64::to_string).collect();
     let table = Table::of(&ids).column("LEASE", |id| id).table();
     let document = json!({ "revision": response.header.revision.to_string(), "leases": ids });
@@ -135,18 +179,22 @@ async fn list(client: &Client, output: Output) -> anyhow::Result<Exit> {
 fn show(lease: &Lease, output: Output) -> anyhow::Result<Exit> {
     let (id, ttl, left) = (lease.id.to_string(), show_ms(lease.ttl_ms), left(lease));
     let mut text = format!("lease {id}, ttl {ttl}, {left} left");
-    let mut table = Table::new(&["LEASE", "TTL", "LEFT", "KEY"]);
+    let user = lease.user.as_ref().map(|user| escaped(user.as_bytes()));
+    text.extend(user.iter().map(|user| format!(", granted by {user}")));
+    let user = or_dash(user);
+    let mut table = Table::new(&["LEASE", "TTL", "LEFT", "KEY", "USER"]);
     if lease.keys.is_empty() {
-        table.row([id.clone(), ttl.clone(), left.clone(), "-".to_owned()]);
+        table.row([id.clone(), ttl.clone(), left.clone(), "-".to_owned(), user.clone()]);
     }
     for key in lease.keys.iter().map(|key| escaped(key)) {
         text.extend(["\n", &key]);
-        table.row([id.clone(), ttl.clone(), left.clone(), key]);
+        table.row([id.clone(), ttl.clone(), left.clone(), key, user.clone()]);
     }
     let keys: Vec<_> = lease.keys.iter().map(|key| Encoding::Base64.show(key)).collect();
     let Lease { ttl_ms, remaining_ms, .. } = lease;
-    let document =
-        json!({ "id": id, "ttl_ms": ttl_ms, "remaining_ms": remaining_ms, "keys": keys });
+    let document = json!({
+        "id": id, "ttl_ms": ttl_ms, "remaining_ms": remaining_ms, "keys": keys, "user": lease.user,
+    });
     stdio::show(output, &document, &text, table)
 }
 

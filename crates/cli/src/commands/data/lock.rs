@@ -19,7 +19,7 @@ use mainstay_client::{
     CallError, CampaignRequest, Client, Leadership, Lock, LockRequest, LockStatus, QueueError,
 };
 use mainstay_tools::process::Signal;
-use mainstay_world::{BoxFuture, sleep};
+use mainstay_world::{BoxFuture, Instant, sleep};
 
 use crate::{
     exit::{Exit, Interrupted, UsageError},
@@ -53,7 +53,7 @@ pub(crate) struct LockArguments {
     #[arg(required_unless_present = "list")]
     name: Option<String>,
     /// Take no lock: print who holds those whose names begin with NAME, and how many wait
-    #[arg(long, conflicts_with_all = ["command", "limit", "ttl", "wait"])]
+    #[arg(long, conflicts_with_all = ["command", "limit", "ttl", "wait", "hold_for"])]
     list: bool,
     #[command(flatten)]
     options: LockHoldArguments,
@@ -88,6 +88,10 @@ struct LockHoldArguments {
     /// How long to wait for the others [default: for ever]
     #[arg(long, env = "MAINSTAY_WAIT", value_name = "TIME", value_parser = parse_duration)]
     wait: Option<Duration>,
+    /// Hold on until this time has passed since the start of the command, even if it ends earlier. With
+    /// --wait 0s, a job that several hosts start at about the same time then runs once
+    #[arg(long, env = "MAINSTAY_HOLD_FOR", value_name = "TIME", value_parser = parse_duration)]
+    hold_for: Option<Duration>,
     /// How many programs may hold at a time; all must give the same number
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=1_000))]
@@ -227,12 +231,21 @@ async fn hold(
             return Err(error);
         }
     };
+    let acquired = Instant::now();
     let exit = if options.command.is_empty() {
         hold_until_interrupted(&held, &mut signals, output).await
     } else {
         run(&options.command, &held, options.ttl / GRACE_DIVISOR, &mut signals, output).await
     };
     let was_lost = matches!(exit, Ok(Exit::Unavailable));
+    // A command that could not be started has not run, so another host may run it.
+    if let (Some(hold_for), Ok(Exit::Command(_))) = (options.hold_for, &exit) {
+        tokio::select! {
+        () = sleep(hold_for.saturating_sub(acquired.elapsed())) => {}
+        () = held.lost() => {}
+        _signal = signals.next() => {}
+        }
+    }
     if let Err(error) = held.release().await
         && !was_lost
     {
@@ -356,5 +369,6 @@ fn table(locks: &[LockStatus]) -> Table {
         .column("VALUE", |(_lock, holder)| text(holder.map(|holder| &holder.value[..])))
         .column("WAITING", |(lock, _holder)| lock.waiting)
         .column("BLOCKED BY", |(lock, _holder)| text(lock.blocked_by.as_deref()))
+        .column("USER", |(_lock, holder)| or_dash(holder.and_then(|holder| holder.user.as_ref())))
         .table()
 }

@@ -6,7 +6,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use clap::Args;
 use mainstay_client::{Client, Condition, Origin, PutRequest, Written};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     exit::{Exit, UsageError},
@@ -53,6 +53,9 @@ pub(crate) struct WriteArguments {
     /// [default: a new one]
     #[arg(long, env = "MAINSTAY_IDEMPOTENCY_KEY", value_name = "KEY")]
     idempotency_key: Option<String>,
+    /// Check the write and show its result, but change nothing
+    #[arg(long, env = "MAINSTAY_DRY_RUN")]
+    pub(crate) dry_run: bool,
 }
 
 /// `NAME:TOKEN`, or as in the header, `NAME; token=TOKEN`.
@@ -65,17 +68,35 @@ fn parse_guard(text: &str) -> Result<(String, u64), &'static str> {
 impl WriteArguments {
     /// The client with which to write.
     pub(crate) fn client(&self, client: &Client) -> Client {
+        let client = if self.dry_run { &client.with_dry_writes() } else { client };
         let guarded = |(name, token): &(String, u64)| client.guarded_by(name.as_bytes(), *token);
         self.if_lock.as_ref().map_or_else(|| client.clone(), guarded)
     }
 
     /// The origin of the write. If the user gave no idempotency key, a new one is generated, so
     /// that the client can safely retry after a lost response.
-    pub(crate) fn origin(self) -> Origin {
-        match self.idempotency_key {
+    pub(crate) fn origin(&self) -> Origin {
+        match self.idempotency_key.clone() {
             Some(key) => Origin::Key(Bytes::from(key)),
             None => mainstay_client::fresh_key(),
         }
+    }
+
+    /// Marks the result of a dry run, as JSON and as text.
+    pub(crate) fn marked(
+        &self,
+        mut document: Value,
+        text: String,
+        output: Output,
+    ) -> (Value, String) {
+        if !self.dry_run {
+            return (document, text);
+        }
+        document["dry_run"] = true.into();
+        if output == Output::Table {
+            note("dry run: nothing was changed", output);
+        }
+        (document, format!("dry run, nothing was changed: {text}"))
     }
 }
 
@@ -110,7 +131,13 @@ pub(crate) async fn run(
     let Written { revision, created, .. } = client.put(request).await?.value;
     let table = Table::of_row([("REVISION", &revision), ("CREATED", &yes_or_no(created))]);
     let document = json!({ "revision": revision.to_string(), "created": created });
-    stdio::show(output, &document, &format!("revision {revision}"), table)
+    let text = match (arguments.write.dry_run, created) {
+        (false, _) => format!("revision {revision}"),
+        (true, true) => "the key would be created".to_owned(),
+        (true, false) => "the key would be replaced".to_owned(),
+    };
+    let (document, text) = arguments.write.marked(document, text, output);
+    stdio::show(output, &document, &text, table)
 }
 
 /// Reads the value from standard input.

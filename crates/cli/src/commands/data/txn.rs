@@ -90,6 +90,7 @@ pub(crate) async fn run(
     let mut document = txn_outcome_json(&response.outcome);
     document["revision"] = response.revision.to_string().into();
     let headline = format!("{}, revision {}\n", verdict(&response.outcome), response.revision);
+    let (document, headline) = arguments.write.marked(document, headline, Output::Simple);
     stdio::show_text(output, &document, &(headline + &operation_lines(&response.outcome, 1)))?;
     Ok(if response.outcome.succeeded { Exit::Done } else { Exit::NotHeld })
 }

@@ -4,14 +4,12 @@ use std::io::Write;
 
 use anyhow::bail;
 use clap::Args;
-use mainstay_client::{
-    Client, Event, EventKind, RevisionChanges, WatchMessage, WatchRequest, pair_json,
-};
+use mainstay_client::{Client, Event, EventKind, RevisionChanges, WatchMessage, WatchRequest};
 
 use crate::{
     commands::data::get::EncodingArguments,
     exit::{Exit, UsageError},
-    output::{Output, format::Encoding, stdio::BufferedStdout, table::cut},
+    output::{Output, stdio::BufferedStdout, table::cut},
 };
 
 /// Fixed column widths: the table is printed row by row, before later values are known.
@@ -59,7 +57,7 @@ pub(crate) async fn run(
         previous: arguments.previous,
         ..WatchRequest::key(arguments.key)
     };
-    let encoding = arguments.encoding.encoding();
+
     let mut watch = if arguments.initial {
         client.watch_with_state(request)
     } else {
@@ -74,7 +72,7 @@ pub(crate) async fn run(
     let mut remaining = arguments.limit.unwrap_or(u64::MAX);
     while remaining > 0 {
         let WatchMessage::Change(change) = watch.next().await? else { continue };
-        print_change(&change, output, encoding, arguments.previous)?;
+        print_change(&change, output, arguments.encoding, arguments.previous)?;
         remaining = remaining.saturating_sub(change.events.len() as u64);
     }
     Ok(Exit::Done)
@@ -85,9 +83,10 @@ pub(crate) async fn run(
 fn print_change(
     change: &RevisionChanges,
     output: Output,
-    encoding: Encoding,
+    arguments: EncodingArguments,
     previous: bool,
 ) -> anyhow::Result<()> {
+    let encoding = arguments.encoding();
     let mut screen = BufferedStdout::new();
     match output {
         Output::Simple => {
@@ -113,7 +112,7 @@ fn print_change(
                 print_row(&revision, word(event.kind), &encoding.show(&event.pair.key), &value)?;
             }
         }
-        Output::Json => screen.json(&change_json(change))?,
+        Output::Json => screen.json(&change_json(change, arguments))?,
     }
     screen.finish()
 }
@@ -125,11 +124,11 @@ fn print_row(revision: &str, event: &str, key: &str, value: &str) -> anyhow::Res
 }
 
 /// The events of a revision in the format of the API, on one line.
-fn change_json(change: &RevisionChanges) -> serde_json::Value {
+fn change_json(change: &RevisionChanges, encoding: EncodingArguments) -> serde_json::Value {
     let event = |event: &Event| {
-        let mut json = pair_json(&event.pair);
+        let mut json = encoding.json(&event.pair);
         json["type"] = word(event.kind).into();
-        json["previous"] = event.previous.as_ref().map(pair_json).into();
+        json["previous"] = event.previous.as_ref().map(|pair| encoding.json(pair)).into();
         json
     };
     serde_json::json!({
@@ -162,7 +161,10 @@ mod tests {
             lease: 0,
         };
         let event = Event { kind: EventKind::Put, pair: pair("2"), previous: Some(pair("1")) };
-        let json = change_json(&RevisionChanges { revision: 7, events: vec![event] });
+        let json = change_json(
+            &RevisionChanges { revision: 7, events: vec![event] },
+            EncodingArguments::default(),
+        );
         assert_eq!(json["revision"], "7");
         assert_eq!(json["events"][0]["type"], "put");
         assert_eq!(json["events"][0]["value"], "Mg==");

@@ -23,6 +23,7 @@ use std::{
 use mainstay_api::{Drill, DrillPoint};
 use mainstay_consensus::Status;
 use mainstay_kv::{SiteEvent, SiteEventKind, SiteRole};
+use mainstay_replica::memory_limit::ChildReservation;
 use mainstay_world::{BoxFuture, Instant, random_u64, wall_clock_ms, whole_ms};
 use serde_json::Value;
 use tracing::{info, warn};
@@ -30,7 +31,7 @@ use tracing::{info, warn};
 use super::next_time;
 use crate::{
     Sites,
-    jobs::{own_command, restore_obstacle},
+    jobs::{own_command, reserve_restore},
 };
 
 /// What restore drills need of the node's monitoring.
@@ -104,9 +105,9 @@ impl RestoreDrills {
             let started_ms = wall_clock_ms();
             let drill = Drill { started_ms, point: point.to_string(), ..Drill::default() };
             let resident_bytes = self.monitor.resident_bytes();
-            let drill = match restore_obstacle(&self.sites, resident_bytes, &self.scratch) {
-                Some(why) => Some(Drill { error: Some(why), ..drill }),
-                None => self.restore(drill, revision).await,
+            let drill = match reserve_restore(&self.sites, resident_bytes, &self.scratch) {
+                Err(why) => Some(Drill { error: Some(why), ..drill }),
+                Ok(memory) => self.restore(drill, revision, &memory).await,
             };
             let Some(drill) = drill else {
                 info!("a restore drill was stopped by a signal, and is not recorded");
@@ -141,12 +142,17 @@ impl RestoreDrills {
 
     /// Restores `revision`, or the newest point, and completes `drill` with the result. `None` if the
     /// restore was told to stop, as with its node, which says nothing about the archive.
-    async fn restore(&self, drill: Drill, revision: Option<u64>) -> Option<Drill> {
+    async fn restore(
+        &self,
+        drill: Drill,
+        revision: Option<u64>,
+        memory: &ChildReservation,
+    ) -> Option<Drill> {
         let written = self.sites.replica().read(|store| (store.revision(), store.wall_ms()));
         let chain = self.sites.archiver().status().chain;
         let began = Instant::now();
         let restored =
-            mainstay_world::timeout(RESTORE_MAX, self.run_restore(chain, revision)).await;
+            mainstay_world::timeout(RESTORE_MAX, self.run_restore(chain, revision, memory)).await;
         let restored = restored.unwrap_or(Err(DrillFailure::Timeout));
         let drill = Drill { restore_ms: whole_ms(began.elapsed()), ..drill };
         match restored.and_then(|document| completed(drill.clone(), &document, written)) {
@@ -157,7 +163,12 @@ impl RestoreDrills {
     }
 
     /// Runs `mainstay restore` for `revision`, or for the newest point, and returns its report.
-    async fn run_restore(&self, chain: u64, revision: Option<u64>) -> Result<Value, DrillFailure> {
+    async fn run_restore(
+        &self,
+        chain: u64,
+        revision: Option<u64>,
+        memory: &ChildReservation,
+    ) -> Result<Value, DrillFailure> {
         // The restore keeps its temporary files in the nearest directory that exists.
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.scratch);
         made.map_err(|error| DrillFailure::Scratch(self.scratch.clone(), error))?;
@@ -176,8 +187,13 @@ impl RestoreDrills {
         if let Some(revision) = revision {
             command.args(["--revision", &revision.to_string()]);
         }
-        let ended = command.output().await;
-        let ended = ended.map_err(DrillFailure::NotStarted)?;
+        let child = command
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .map_err(DrillFailure::NotStarted)?;
+        memory.started(child.id());
+        let ended = child.wait_with_output().await.map_err(DrillFailure::NotStarted)?;
         if !ended.status.success() {
             let message = error_of(&String::from_utf8_lossy(&ended.stderr));
             return Err(match ended.status.signal().is_some() || message.is_empty() {

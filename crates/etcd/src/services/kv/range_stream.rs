@@ -108,7 +108,8 @@ impl RangeCursor {
             // This node has applied the revision, so later reads need no read index. They get new
             // deadlines, because the client may read slowly.
             self.consistency = Consistency::Stale;
-            self.context = with_new_deadline(&self.context);
+            self.context =
+                RequestContext { is_continuation: true, ..with_new_deadline(&self.context) };
         } else {
             self.ended = true;
             chunk.header = Some(self.api.header_at(revision));

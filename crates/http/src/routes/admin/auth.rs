@@ -3,9 +3,11 @@
 //! Each change is one log entry. `POST /v1/auth` takes any of them as an object, and each also has a
 //! route at the path where its subject is read.
 
+mod limits;
+
 use futures_util::{FutureExt as _, future::BoxFuture};
 use http::StatusCode;
-use mainstay_admin::{Call, Problem};
+use mainstay_admin::{Call, Problem, usage::role_limits};
 use mainstay_api::{
     AuthChange, AuthChanged, AuthStatus, Encoding as _, ErrorCode, Keys, LoggedIn, LoginRequest,
     Password, PermissionRequest, Role, Roles, Understood, User, Users,
@@ -15,9 +17,10 @@ use mainstay_kv::{
     auth::{Permission, Secret, User as StoredUser},
     text,
 };
-use mainstay_service::{Access, Freshness, RequestContext, Service};
+use mainstay_service::{Access, Authorized, Freshness, RequestContext, Service};
 use serde::Deserialize;
 
+use self::limits::RoleLimitsChange;
 use crate::{
     request::{
         Admin, Json, JsonResult, NoQuery, Path, StoreResult,
@@ -116,6 +119,10 @@ pub(super) fn routes() -> ApiRouter {
         .route("/users/{name}/roles/{role}", role_of_user.map(repeatable))
         .route("/roles", [get(plain(roles), "listRoles", "Lists all roles").with_text(OF_KEYS)])
         .route("/roles/{name}", role)
+        .route(
+            "/roles/{name}/limits",
+            [repeatable(put(limit_role, "limitRole", "Changes limits of a role").or(&[409]))],
+        )
         .route("/roles/{name}/permissions", permissions.map(|it| repeatable(it.with_force())))
 }
 
@@ -160,7 +167,9 @@ async fn get_user(
 /// `GET /v1/auth/roles`.
 async fn roles(Call { node, context }: Call) -> Result<Roles, Problem> {
     let auth = node.service.auth(&context, Access::Administer).await?;
-    let roles = auth.roles().map(|(name, permissions)| role(name, permissions)).collect();
+    let authorized = node.service.authorize(&context, "auth", Access::Status).await?;
+    let roles =
+        auth.roles().map(|(name, permissions)| role(&authorized, name, permissions)).collect();
     Ok(Roles { roles })
 }
 
@@ -171,8 +180,9 @@ async fn get_role(
     Path(NamePath { name }): Path<NamePath>,
 ) -> JsonResult<Role> {
     let auth = call.node.service.auth(&call.context, Access::Role(&name)).await?;
+    let authorized = call.node.service.authorize(&call.context, "auth", Access::Status).await?;
     match auth.role(&name) {
-        Some(permissions) => Ok(Json(role(&name, permissions))),
+        Some(permissions) => Ok(Json(role(&authorized, &name, permissions))),
         None => Err(missing(ErrorCode::RoleNotFound, "No such role", &name).into()),
     }
 }
@@ -217,6 +227,21 @@ async fn revoke_permission(
     Json(RevocationRequest { keys }): Json<RevocationRequest>,
 ) -> ChangeResult {
     apply(call, AuthChange::RevokePermission { role: name, keys }).await
+}
+
+/// `PUT /v1/auth/roles/{name}/limits`.
+async fn limit_role(
+    Admin(call): Admin,
+    _: NoQuery,
+    Path(NamePath { name }): Path<NamePath>,
+    Json(change): Json<RoleLimitsChange>,
+) -> ChangeResult {
+    let command = AuthCommand::LimitRole { role: name, limits: change.parse()? };
+    let understood = text::auth_change(&command);
+    let written = call.node.service.change_auth(&call.context, command).await?;
+    let content =
+        Understood::new(AuthChanged { auth_revision: written.outcome }, Some(understood), None);
+    Ok((ResponseRevision::of_write(&written), Json(content)))
 }
 
 /// `POST /v1/auth/enable`.
@@ -350,8 +375,9 @@ fn user(name: &str, stored: &StoredUser) -> User {
     }
 }
 
-fn role(name: &str, permissions: &[Permission]) -> Role {
-    Role { name: name.to_owned(), permissions: permissions.to_vec() }
+fn role(authorized: &Authorized<'_>, name: &str, permissions: &[Permission]) -> Role {
+    let limits = authorized.store(|store| role_limits(store, name));
+    Role { name: name.to_owned(), permissions: permissions.to_vec(), limits }
 }
 
 fn missing(code: ErrorCode, title: &'static str, name: &str) -> Problem {

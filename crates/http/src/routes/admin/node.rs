@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 
 use mainstay_admin::{operations::protection, report::parts};
-use mainstay_api::{CircuitBreaker, ProtectionChange, Refusals};
+use mainstay_api::{CircuitBreaker, Protection, ProtectionChange, Refusals};
 use mainstay_monitoring::BreakerCommand;
 use mainstay_service::RefusalQuery;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::request::{Admin, Json, JsonResult, Path, Query, query::BoundedNumber};
+use crate::request::{Admin, Json, JsonResult, NoQuery, Path, Query, query::BoundedNumber};
 
-/// A change of the limits of a node, which lasts until its restart.
+/// A change of protection settings.
 #[derive(Default, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ProtectionChange"))]
 #[serde(default, deny_unknown_fields)]
@@ -22,6 +22,9 @@ pub(super) struct ProtectionBody {
     /// Ignored, so that a response can be sent back.
     #[serde(rename = "limits")]
     _limits: Value,
+    /// Ignored, likewise.
+    #[serde(rename = "stored")]
+    _stored: Value,
 }
 
 /// The settings with their values as text.
@@ -68,6 +71,31 @@ pub(super) struct RefusalsQuery {
     user: Option<String>,
     /// How many of the newest that match to list.
     limit: BoundedNumber<0, 10_000, 20>,
+}
+
+#[derive(Default, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ProtectionQuery {
+    /// The cluster has stored these settings, so the node gives up the values that it has of its
+    /// own.
+    follow: bool,
+}
+
+pub(super) async fn change_protection(
+    Admin(call): Admin,
+    Query(query): Query<ProtectionQuery>,
+    Json(body): Json<ProtectionBody>,
+) -> JsonResult<Protection> {
+    Ok(Json(protection::change_node(call, body.into(), query.follow).await?))
+}
+
+pub(super) async fn store_protection(
+    Admin(call): Admin,
+    _: NoQuery,
+    Json(body): Json<ProtectionBody>,
+) -> JsonResult<Protection> {
+    Ok(Json(protection::store_only(call, body.into()).await?))
 }
 
 pub(super) async fn reset_breaker(

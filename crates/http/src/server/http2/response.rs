@@ -14,12 +14,15 @@ use h2::{Reason, SendStream, server::SendResponse};
 use http::{Response, header::CONTENT_LENGTH};
 use http_body::Body as _;
 
-use crate::response::body::Body;
+use mainstay_service::Remote;
+
+use crate::{response::body::Body, server::connection::counted_until_sent};
 
 /// Waits for the response and sends it.
 pub(super) async fn send(
     responding: impl Future<Output = Response<Body>>,
     mut stream: SendResponse<Bytes>,
+    remote: &Remote,
 ) -> Result<(), h2::Error> {
     let mut responding = pin!(responding);
     let responded = poll_fn(|context| {
@@ -34,10 +37,14 @@ pub(super) async fn send(
         head.headers.insert(CONTENT_LENGTH, length.into());
     }
     let stream = stream.send_response(Response::from_parts(head, ()), false)?;
-    send_body(body, stream).await
+    send_body(body, stream, remote).await
 }
 
-async fn send_body(mut body: Body, mut stream: SendStream<Bytes>) -> Result<(), h2::Error> {
+async fn send_body(
+    mut body: Body,
+    mut stream: SendStream<Bytes>,
+    remote: &Remote,
+) -> Result<(), h2::Error> {
     // Most bodies have one part, which needs no wait: it takes the same memory in h2 as here.
     let mut is_first = true;
     loop {
@@ -47,7 +54,7 @@ async fn send_body(mut body: Body, mut stream: SendStream<Bytes>) -> Result<(), 
         });
         let data = match next.await? {
             Some(Ok(frame)) => match frame.into_data() {
-                Ok(data) => data,
+                Ok(data) => counted_until_sent(data, remote),
                 Err(last) => return stream.send_trailers(last.into_trailers().unwrap_or_default()),
             },
             Some(Err(_failed)) => {
@@ -123,7 +130,8 @@ mod tests {
         let (response, _body) = client.send_request(request, true).unwrap();
         let (_request, stream) = server.accept().await.expect("arrives").unwrap();
         spawn(async move { (server.accept().await.is_some(), client) });
-        (response, spawn(send(responding, stream)))
+        let remote = std::net::SocketAddr::from(([127, 0, 0, 1], 1)).into();
+        (response, spawn(async move { send(responding, stream, &remote).await }))
     }
 
     fn streamed(parts: impl futures_util::Stream<Item = Bytes> + Send + 'static) -> Body {

@@ -1,6 +1,8 @@
 //! The effect of each command on users and roles.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+
+use mainstay_kv_types::limits::RoleLimit;
 
 use super::{Auth, User};
 use crate::{
@@ -126,6 +128,8 @@ impl Change {
             AuthCommand::RevokePermission { role, range } => {
                 self.revoke_permission(role, &range)?
             }
+            AuthCommand::LimitRole { role, limits } => self.limit_role(role, limits)?,
+            AuthCommand::SetProtection(settings) => self.set_protection(settings)?,
         }
         Ok(Revision::Rises)
     }
@@ -204,6 +208,8 @@ impl Change {
         }
         self.rows.insert(RowId::Role(name.to_owned()));
         self.forget(Subject::Role(name.to_owned()));
+        self.after.limits.remove_mut(name);
+        self.rows.insert(RowId::Limits(name.to_owned()));
         let holders = self.after.holders.clone();
         let from_role = holders.range((name.to_owned(), String::new())..);
         for (role, user) in from_role.take_while(|(role, _user)| role == name) {
@@ -233,6 +239,43 @@ impl Change {
         let at = permissions.iter().position(|permission| permission.range == *range);
         permissions.remove(at.ok_or(AuthRefusal::PermissionNotGranted)?);
         self.revoke(Subject::Role(role));
+        Ok(())
+    }
+
+    fn limit_role(
+        &mut self,
+        role: String,
+        changes: BTreeMap<RoleLimit, Option<u64>>,
+    ) -> Result<(), AuthRefusal> {
+        self.after.roles.get(&role).ok_or(AuthRefusal::RoleNotFound)?;
+        let mut limits = self.after.limits.get(&role).cloned().unwrap_or_default();
+        for (limit, value) in changes {
+            match value {
+                Some(value) => limits.insert(limit, value),
+                None => limits.remove(&limit),
+            };
+        }
+        self.rows.insert(RowId::Limits(role.clone()));
+        if limits.is_empty() {
+            self.after.limits.remove_mut(&role);
+        } else {
+            self.after.limits.insert_mut(role, limits);
+        }
+        Ok(())
+    }
+
+    fn set_protection(
+        &mut self,
+        changes: BTreeMap<String, Option<String>>,
+    ) -> Result<(), AuthRefusal> {
+        for (key, value) in changes {
+            self.rows.insert(RowId::Protection(key.clone()));
+            self.after.protection.remove_mut(&key);
+            if let Some(value) = value {
+                check_count("stored settings", self.after.protection.size(), NAMES_MAX)?;
+                self.after.protection.insert_mut(key, value);
+            }
+        }
         Ok(())
     }
 

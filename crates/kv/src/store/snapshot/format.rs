@@ -15,9 +15,9 @@
 //! the recorded losses, between these two, make it 4. Then come leases by id, their owners,
 //! sessions by id, their owners, their outcomes, idempotency keys by sequence, and versions by
 //! position. Owners of leases, and revocations among the users and roles, make the format 5. The origin
-//! of a restored cluster, after the site, and the verifiers of tokens make it 6. The last chunk is empty
-//! and marks the snapshot as complete. Storage of the chunks, and the file header, are the caller's
-//! concern.
+//! of a restored cluster, after the site, the verifiers of tokens and stored limits make it 6. The
+//! last chunk is empty and marks the snapshot as complete. Storage of the chunks, and the file
+//! header, are the caller's concern.
 //!
 //! A store with cold values writes its versions in chunks of another kind, see `stored_chunk`.
 

@@ -172,6 +172,10 @@ impl StoreRestorer {
         let is_stored = kind == SnapshotChunkKind::StoredVersions as u8;
         let kind =
             self.next_kind(if is_stored { SnapshotChunkKind::Versions as u8 } else { kind })?;
+        if self.kind == SnapshotChunkKind::Auth && kind != SnapshotChunkKind::Auth {
+            // Before the versions, so that they are counted as they arrive.
+            self.store.track_limited_roles();
+        }
         self.kind = kind;
         self.next_chunk += 1;
         while let Some(row) = rows.next()? {

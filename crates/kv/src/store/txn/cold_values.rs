@@ -11,7 +11,10 @@ use crate::{
     command::{Command, Operand, Operation, Txn},
     outcome::Refusal,
     query::{RangeQuery, SortOrder, SortTarget},
-    store::txn::{TxnChecker, collect_path, take_all},
+    store::txn::{
+        TxnChecker, collect_path, take_all,
+        visits::{Purpose, VisitCounter},
+    },
     version_log::version::Version,
 };
 
@@ -73,13 +76,17 @@ impl TxnChecker<'_> {
     }
 
     fn require_for_txn(&self, txn: &Txn) {
-        if self.check_compared(txn).is_err() || self.values.has_missing() {
+        let mut visits = VisitCounter::new(self, Purpose::Forecast);
+        if visits.count_reads(txn).is_err()
+            || self.check_compared(txn).is_err()
+            || self.values.has_missing()
+        {
             return;
         }
         let (mut choices, mut path) = (Vec::new(), Vec::new());
         self.choose(txn, &mut choices);
         collect_path(txn, &mut choices.into_iter(), &mut path);
-        if self.check_response_size(&path).is_err() {
+        if visits.count_deletions(&path).is_err() || self.check_response_size(&path).is_err() {
             return;
         }
         for (at, operation) in path.iter().enumerate() {

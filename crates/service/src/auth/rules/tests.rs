@@ -53,6 +53,8 @@ fn store() -> TestStore {
 fn ann(store: &TestStore) -> UserRights {
     let auth: Arc<Auth> = store.read(|store| Arc::clone(store.auth()));
     UserRights {
+        account_key: 0,
+        limits: Vec::new(),
         user: "ann".to_owned(),
         stored: auth.user("ann").expect("was added").clone(),
         grants: auth.grants("ann").expect("was added"),

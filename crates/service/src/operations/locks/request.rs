@@ -1,5 +1,6 @@
 //! What the callers of locks ask for, and what they get.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -103,6 +104,9 @@ pub struct LockState {
     pub limit: u32,
     /// The keys of the holders, the oldest first.
     pub holders: Vec<KeyValue>,
+    /// The users that have granted the leases of the holders, by lease, as far as they are
+    /// recorded.
+    pub users: BTreeMap<u64, String>,
     /// The number of keys with a lease that do not hold.
     pub waiting: u64,
     /// The oldest key without a lease below the name. It never expires, so no later key gets the

@@ -20,6 +20,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{oneshot, watch};
 
 use crate::{
+    accounts::Account,
     auth::authorizer::Caller,
     error::ServiceError,
     operations::locks::{
@@ -182,7 +183,8 @@ impl SharedQueue {
         };
         // Each call checks its own permission whenever it reads the queue.
         let mut set = WatchSet::new(Arc::clone(&self.all.hub), None);
-        let from_revision = set.insert(0, &request, Caller::Anybody, client).ok()?;
+        let from_revision =
+            set.insert(0, &request, (Caller::Anybody, Account::unlisted()), client).ok()?;
         Some(Watch::new(set, from_revision))
     }
 }

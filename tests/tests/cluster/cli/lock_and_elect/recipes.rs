@@ -92,7 +92,7 @@ async fn a_limit_admits_that_many_holders_and_the_list_shows_them_and_a_blocking
     shell.run("put data/plain 1").await.expect_exit(0);
     let blocked = shell.run("lock data echo ran").await;
     assert!(blocked.expect_exit(3).stderr.contains("data/plain"), "{}", blocked.stderr);
-    assert_eq!(shell.run("lock --list data").await.stdout, "data\t1\t-\t-\t-\t0\tdata/plain\n");
+    assert_eq!(shell.run("lock --list data").await.stdout, "data\t1\t-\t-\t-\t0\tdata/plain\t-\n");
     shell.run("lock --list --limit 2").await.expect_exit(2);
 }
 
