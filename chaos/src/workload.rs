@@ -35,7 +35,7 @@ use mainstay_world::{self as world, Net, NodeClock, Rng, Scope};
 
 use self::{
     admin_client::{AdminClient, AdminQueue},
-    permission_revoker::{PermissionRevoker, Right},
+    permission_revoker::PermissionRevoker,
     recording_client::RecordingClient,
 };
 use crate::{
@@ -44,7 +44,7 @@ use crate::{
     simulated::{addresses::EPOCH_MS, network::SimulatedNet, trace::Trace},
 };
 
-pub use mainstay_tools::scenario::{Api, Workload};
+pub use mainstay_tools::scenario::{Api, RevokedRight, Workload};
 
 pub use self::{
     admin_client::{AdminOp, AdminOpId, AdminOutcome},
@@ -200,7 +200,7 @@ impl Clients {
         if workload.has_auth {
             self.count_one();
             let record = self.record.clone();
-            let right = if workload.revokes_root_role { Right::RootRole } else { Right::Key };
+            let right = workload.revoked_right;
             let revoker =
                 PermissionRevoker::new(right, self.host_count, &self.net, record, control.clone());
             world::spawn(revoker.run(Duration::from_millis(workload.revoker_pause_ms)));

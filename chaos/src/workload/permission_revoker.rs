@@ -3,7 +3,7 @@
 //! As soon as a revocation is acknowledged, the user sends requests that need the permission through
 //! every node. None may succeed, however far behind the node is and whoever leads.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
@@ -17,7 +17,7 @@ use crate::{
     checkers::{Rule, Violation},
     record::SharedRunRecord,
     simulated::addresses::client_url,
-    workload::{ClientControl, now_us, recording_client::wait_while_quiet},
+    workload::{ClientControl, RevokedRight, now_us, recording_client::wait_while_quiet},
 };
 
 /// Both the user name and the password with which all other clients log in.
@@ -33,18 +33,16 @@ const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(800);
 /// The pause between two attempts of the administrator.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// What the user is granted and then loses.
-#[derive(Clone, Copy)]
-pub(super) enum Right {
-    /// Reading and writing a key.
-    Key,
-    /// Administration, of which much does not go through the log.
-    RootRole,
+/// A step of the administrator.
+enum Change {
+    Auth(AuthChange),
+    /// Sets the role's limit `space` to this value.
+    SpaceLimit(&'static str),
 }
 
 /// Grants and revokes a permission in turn, and checks that each revocation holds at once.
 pub(super) struct PermissionRevoker {
-    right: Right,
+    right: RevokedRight,
     root: Client,
     /// A client of the user for each node.
     user: Vec<Client>,
@@ -54,7 +52,7 @@ pub(super) struct PermissionRevoker {
 
 impl PermissionRevoker {
     pub(super) fn new(
-        right: Right,
+        right: RevokedRight,
         host_count: u32,
         net: &Arc<dyn Net>,
         record: SharedRunRecord,
@@ -92,7 +90,9 @@ impl PermissionRevoker {
             if enabled_after.replace(losses) != Some(losses) {
                 self.enable().await;
             }
-            self.change(self.right.grant()).await;
+            for change in grant(self.right) {
+                self.change(change).await;
+            }
             // Waits until the permission works, so that later refusals are due to the revocation.
             while !self.control.is_stopped()
                 && self.losses() == losses
@@ -100,7 +100,7 @@ impl PermissionRevoker {
             {
                 world::sleep(PAUSE).await;
             }
-            if self.change(self.right.revocation()).await {
+            if self.change(revocation(self.right)).await {
                 self.require_refusals(losses).await;
             }
             if !think.is_zero() {
@@ -121,27 +121,34 @@ impl PermissionRevoker {
             name: name.to_owned(),
             password: Some(Password::new(name.to_owned())),
         };
-        let grant = |user: &str, role: &str| AuthChange::GrantRole {
+        let grant_role = |user: &str, role: &str| AuthChange::GrantRole {
             user: user.to_owned(),
             role: role.to_owned(),
         };
         for change in [
             add_user(ROOT),
-            grant(ROOT, ROOT),
+            grant_role(ROOT, ROOT),
             add_user(USER),
             AuthChange::AddRole { name: ROLE.to_owned() },
-            grant(USER, ROLE),
+            grant_role(USER, ROLE),
             AuthChange::Enable {},
         ] {
-            self.change(change).await;
+            self.change(Change::Auth(change)).await;
         }
     }
 
     /// Repeats a change until it is acknowledged; returns false if the clients stop before.
-    async fn change(&self, change: AuthChange) -> bool {
+    async fn change(&self, change: Change) -> bool {
         while !self.control.is_stopped() {
             wait_while_quiet(&self.record).await;
-            match self.root.change_auth(&change).await {
+            let result = match &change {
+                Change::Auth(change) => self.root.change_auth(change).await,
+                Change::SpaceLimit(value) => {
+                    let limits = BTreeMap::from([("space".to_owned(), (*value).to_owned())]);
+                    self.root.limit_role(ROLE, &limits).await
+                }
+            };
+            match result {
                 Ok(_changed) => return true,
                 // An earlier attempt without a response took effect.
                 Err(error) if is_done(&error) => return true,
@@ -168,51 +175,54 @@ impl PermissionRevoker {
     /// Uses the right through all nodes at the same time. Returns for each node whether that worked.
     async fn attempts(&self) -> Vec<bool> {
         wait_while_quiet(&self.record).await;
-        join_all(self.user.iter().map(|client| self.right.is_usable_by(client))).await
+        join_all(self.user.iter().map(|client| is_usable(self.right, client))).await
     }
 }
 
-impl Right {
-    fn grant(self) -> AuthChange {
-        match self {
-            Self::Key => {
-                let range = KeyRange::key(Bytes::from_static(KEY));
-                let permission = Permission { range, access: KeyAccess::ReadWrite };
-                AuthChange::GrantPermission { role: ROLE.to_owned(), permission }
-            }
-            Self::RootRole => {
-                AuthChange::GrantRole { user: USER.to_owned(), role: ROOT.to_owned() }
-            }
+fn grant(right: RevokedRight) -> Vec<Change> {
+    let range = KeyRange::key(Bytes::from_static(KEY));
+    let permission = Permission { range, access: KeyAccess::ReadWrite };
+    let key = Change::Auth(AuthChange::GrantPermission { role: ROLE.to_owned(), permission });
+    match right {
+        RevokedRight::Key => vec![key],
+        RevokedRight::RootRole => {
+            vec![Change::Auth(AuthChange::GrantRole {
+                user: USER.to_owned(),
+                role: ROOT.to_owned(),
+            })]
         }
+        RevokedRight::Space => vec![key, Change::SpaceLimit("1MiB")],
     }
+}
 
-    fn revocation(self) -> AuthChange {
-        match self {
-            Self::Key => {
-                let keys = KeyRange::key(Bytes::from_static(KEY));
-                AuthChange::RevokePermission { role: ROLE.to_owned(), keys }
-            }
-            Self::RootRole => {
-                AuthChange::RevokeRole { user: USER.to_owned(), role: ROOT.to_owned() }
-            }
+fn revocation(right: RevokedRight) -> Change {
+    match right {
+        RevokedRight::Key => {
+            let keys = KeyRange::key(Bytes::from_static(KEY));
+            Change::Auth(AuthChange::RevokePermission { role: ROLE.to_owned(), keys })
         }
+        RevokedRight::RootRole => {
+            Change::Auth(AuthChange::RevokeRole { user: USER.to_owned(), role: ROOT.to_owned() })
+        }
+        RevokedRight::Space => Change::SpaceLimit("0"),
     }
+}
 
-    /// Sends two requests that need this right, and returns whether either succeeded.
-    async fn is_usable_by(self, client: &Client) -> bool {
-        match self {
-            Self::Key => {
-                let key = Bytes::from_static(KEY);
-                let write = client.put(PutRequest::new(key.clone(), key.clone()));
-                let (written, read) = join(write, client.get(GetRequest::new(key))).await;
-                written.is_ok() || read.is_ok()
-            }
-            Self::RootRole => {
-                let list = client.refusals(0..=u64::MAX, None, 1);
-                let (scrubbed, listed) = join(client.scrub(), list).await;
-                scrubbed.is_ok() || listed.is_ok()
-            }
+/// Sends requests that need `right`, and returns whether any succeeded.
+async fn is_usable(right: RevokedRight, client: &Client) -> bool {
+    let key = Bytes::from_static(KEY);
+    let write = || client.put(PutRequest::new(key.clone(), key.clone()));
+    match right {
+        RevokedRight::Key => {
+            let (written, read) = join(write(), client.get(GetRequest::new(key.clone()))).await;
+            written.is_ok() || read.is_ok()
         }
+        RevokedRight::RootRole => {
+            let list = client.refusals(0..=u64::MAX, None, 1);
+            let (scrubbed, listed) = join(client.scrub(), list).await;
+            scrubbed.is_ok() || listed.is_ok()
+        }
+        RevokedRight::Space => write().await.is_ok(),
     }
 }
 

@@ -38,4 +38,4 @@ pub use simulation::{SUPPORTED_MS_MAX, Simulation};
 pub use step::{RandomFaults, Start, Step};
 pub use topology::{Place, Target, Topology, WITNESS};
 pub use variation::{Case, SEED_CYCLE, SYSTEMATIC_SEEDS, Variation, WorstMoment};
-pub use workload::{Api, ClientMix, FloodCall, Workload};
+pub use workload::{Api, ClientMix, FloodCall, RevokedRight, Workload};

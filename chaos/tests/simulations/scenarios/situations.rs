@@ -11,7 +11,7 @@ use mainstay_chaos::{
     run::{self, RunPlan, RunReport},
     scenarios::{AnyScenario, Scenario},
     timeline::{FaultKind, Role},
-    workload::{AdminOp, Workload},
+    workload::{AdminOp, RevokedRight, Workload},
 };
 use mainstay_peer::message::ElectionCause;
 use mainstay_repair::RepairMode;
@@ -347,7 +347,33 @@ fn a_follower_that_lags_behind_rejects_an_administrator_who_has_just_lost_the_ro
         driver.end(delay);
         Ok(())
     }
-    let workload =
-        |_rng: &mut _| Workload { has_auth: true, revokes_root_role: true, ..Workload::default() };
+    let workload = |_rng: &mut _| Workload {
+        has_auth: true,
+        revoked_right: RevokedRight::RootRole,
+        ..Workload::default()
+    };
+    play(Scenario { spec: |_rng| ClusterSpec::default(), script, workload, ..PLAIN });
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_space_limit_holds_on_a_lagging_follower_and_after_restarts() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        for _round in 0..3 {
+            let [leader, lagging, _other] = begin(driver)?;
+            let delay = driver.inject_by(Fault::Delay, &[lagging], 60..=60);
+            driver.run_ms(3_000);
+            driver.kill(leader);
+            driver.run_ms(1_000);
+            driver.restart(leader);
+            driver.end(delay);
+        }
+        Ok(())
+    }
+    let workload = |_rng: &mut _| Workload {
+        has_auth: true,
+        revoked_right: RevokedRight::Space,
+        ..Workload::default()
+    };
     play(Scenario { spec: |_rng| ClusterSpec::default(), script, workload, ..PLAIN });
 }

@@ -41,6 +41,19 @@ pub enum FloodCall {
 
 const FLOOD_CALLS: [(&str, FloodCall); 2] = [("put", FloodCall::Put), ("list", FloodCall::List)];
 
+/// What a user is granted and then loses.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum RevokedRight {
+    /// Reading and writing a key.
+    #[default]
+    Key,
+    /// Administration, of which much does not go through the log. This needs a run in which every
+    /// node reaches the leader: any other node trusts its own copy of the roles.
+    RootRole,
+    /// Space for writing a key, which a limit of the role takes away.
+    Space,
+}
+
 /// Which clients run where a file does not say so.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -118,10 +131,9 @@ pub struct Workload {
     pub has_auth: bool,
     /// The pause between two revocations in milliseconds.
     pub revoker_pause_ms: u64,
-    /// Whether the role `root` is granted and revoked, instead of a permission for a key. This needs
-    /// a run in which every node reaches the leader: any other node trusts its own copy of the roles.
+    /// What is granted and revoked.
     #[serde(skip)]
-    pub revokes_root_role: bool,
+    pub revoked_right: RevokedRight,
 }
 
 impl Default for Workload {
@@ -152,7 +164,7 @@ impl Default for Workload {
             has_local_readers: false,
             has_auth: false,
             revoker_pause_ms: 0,
-            revokes_root_role: false,
+            revoked_right: RevokedRight::Key,
         }
     }
 }
