@@ -1,22 +1,16 @@
 """The floods of `scripts/bench.sh sharing`. They use etcd's JSON gateway, which both systems have."""
 
 import asyncio
-import base64
 import contextlib
 import itertools
-import json
 import socket
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
 from cluster import Json
+from gateway import Connection, b64, request
 
-CHUNK_BYTES = 1 << 20
 RECONNECT_S = 0.05
-
-
-def b64(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
 
 
 def prefix(text: str) -> Json:
@@ -32,43 +26,6 @@ def costly_txn(keys: str, compares: int, writes: str = "") -> Json:
     compare = prefix(keys) | {"target": "MOD", "result": "GREATER", "mod_revision": 0}
     success = [{"request_put": put(writes, 1)}] if writes else []
     return {"compare": [compare] * compares, "success": success}
-
-
-def request(path: str, token: str, documents: Iterable[Json]) -> bytes:
-    body = "\n".join(json.dumps(document) for document in documents)
-    head = f"POST /v3/{path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {len(body)}\r\n"
-    return (head + (f"Authorization: {token}\r\n" if token else "") + "\r\n" + body).encode()
-
-
-class Connection:
-    """One HTTP/1.1 connection to a node."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
-
-    @classmethod
-    async def to(cls, port: int) -> "Connection":
-        return cls(*await asyncio.open_connection("127.0.0.1", port, limit=CHUNK_BYTES))
-
-    def close(self) -> None:
-        self.writer.transport.abort()
-
-    async def exchange(self, sent: bytes) -> int:
-        """Returns the status of the response, after it has read and dropped all of it."""
-        self.writer.write(sent)
-        head = (await self.reader.readuntil(b"\r\n\r\n")).lower()
-        if length := head.partition(b"content-length:")[2]:
-            await self.skip(int(length.partition(b"\r")[0]))
-        else:
-            while size := int(await self.reader.readuntil(b"\r\n"), 16):
-                await self.skip(size + 2)
-            while await self.reader.readuntil(b"\r\n") != b"\r\n":
-                pass
-        return int(head[9:12])
-
-    async def skip(self, size: int) -> None:
-        while size:
-            size -= len(await self.reader.readexactly(min(size, CHUNK_BYTES)))
 
 
 @dataclass

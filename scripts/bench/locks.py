@@ -1,43 +1,16 @@
 """The clients of `scripts/bench.sh locks`; it talks to one node on loopback."""
 
 import asyncio
-import base64
-import json
 import statistics
-import subprocess
 import sys
 import time
-from typing import Any
+from asyncio.subprocess import PIPE
+
+from gateway import Connection, b64
 
 HAND_OVERS = 300
 DELETIONS = 20
 TIMEOUT_S = 600
-
-
-def b64(text: str) -> str:
-    return base64.b64encode(text.encode()).decode()
-
-
-class Connection:
-    """One HTTP/1.1 connection to etcd's JSON gateway."""
-
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self.reader, self.writer = reader, writer
-
-    @classmethod
-    async def to(cls, port: int) -> "Connection":
-        return cls(*await asyncio.open_connection("127.0.0.1", port))
-
-    async def post(self, path: str, request: dict[str, Any]) -> dict[str, Any]:
-        body = json.dumps(request)
-        head = f"POST /v3/{path} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: {len(body)}"
-        self.writer.write(f"{head}\r\n\r\n{body}".encode())
-        lines = (await self.reader.readuntil(b"\r\n\r\n")).decode().lower().split("\r\n")
-        length = next(int(line[15:]) for line in lines if line.startswith("content-length:"))
-        response = await self.reader.readexactly(length)
-        if " 200 " not in lines[0]:
-            sys.exit(f"{path}: {lines[0]} {response!r}")
-        return json.loads(response)
 
 
 async def hand_overs(port: int, waiters: int) -> str:
@@ -71,13 +44,14 @@ async def deletion(port: int, program: str) -> str:
     connection, times = await Connection.to(port), []
     for _ in range(DELETIONS):
         words = [program, "lock", "--endpoints", f"127.0.0.1:{port}", "q"]
-        with subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as holder:
-            assert holder.stdout and holder.stderr
-            key = holder.stdout.readline().split("\t")[0]
-            sent = time.monotonic()
-            await connection.post("kv/deleterange", {"key": b64(key)})
-            holder.stderr.readline()
-            times.append(1000 * (time.monotonic() - sent))
+        holder = await asyncio.create_subprocess_exec(*words, stdout=PIPE, stderr=PIPE)
+        assert holder.stdout and holder.stderr
+        key = (await holder.stdout.readline()).decode().split("\t")[0]
+        sent = time.monotonic()
+        await connection.post("kv/deleterange", {"key": b64(key)})
+        await holder.stderr.readline()
+        times.append(1000 * (time.monotonic() - sent))
+        await holder.wait()
     return f"median {statistics.median(times):.1f} ms, longest {max(times):.1f} ms"
 
 

@@ -23,11 +23,11 @@ for count in $waiters; do
   for system in mainstay ${etcd:+etcd}; do
     start_founders "$system"
     bench --api etcd --mode first-write --clients 1 >/dev/null
-    echo "| $system | $count | $(python3 "$client" hand-overs "$(mainstay_port 0)" "$count") |"
+    echo "| $system | $count | $(python3 -B "$client" hand-overs "$(mainstay_port 0)" "$count") |"
     remove_cluster
   done
 done
 
 start_founders
 bench --api etcd --mode first-write --clients 1 >/dev/null
-echo "mainstay lock reports the loss this long after the deletion of its key was sent: $(python3 "$client" deletion "$(mainstay_port 0)" "$mainstay")"
+echo "mainstay lock reports the loss this long after the deletion of its key was sent: $(python3 -B "$client" deletion "$(mainstay_port 0)" "$mainstay")"

@@ -13,7 +13,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from cluster import CLIENT, SETTLE_S, Cluster, Json
-from floods import Connection, Flooder, costly_txn, prefix, put, request
+from floods import Flooder, costly_txn, prefix, put
+from gateway import Connection, request
 
 MAINSTAY, WORK, PORT = sys.argv[1], Path(sys.argv[2]), int(sys.argv[3])
 LIMITS = "space=64MiB requests=200/s bytes=5MiB/s watches=1000 leases=1000"
