@@ -49,7 +49,7 @@ record() { calculate "$2 / $(result operations)" 3 >>"$work/$1"; } # FILE TOTAL
 totals() { # FILE
   awk '/^totals:/ { instructions = $2; system_calls = $3 }
        /^fn=/ { is_inside = /^fn=_?mi_/ }
-       /^cfn=/ { allocates = !is_inside && /^cfn=mi_(m|z|re)alloc/; reads_clock = /^cfn=clock_gettime/ }
+       /^cfn=/ { allocates = !is_inside && /^cfn=mi_w?(m|z|re)alloc/; reads_clock = /^cfn=clock_gettime/ }
        /^calls=/ && allocates { allocations += substr($1, 7) }
        /^calls=/ && reads_clock { clock_reads += substr($1, 7) }
        END { printf "%.0f %.0f %.0f\n", instructions, allocations, system_calls - clock_reads }' "$1"
