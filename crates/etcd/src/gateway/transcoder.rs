@@ -31,10 +31,10 @@ pub(super) fn converted(body: Body, output: &MessageDescriptor, turns: Turns) ->
             Ok(chunk) => {
                 let mut json = Vec::with_capacity(chunk.len() * 2);
                 for part in chunk.chunks(TURN_BYTES) {
-                    let converted = transcoder.push(part).ok_or_else(unreadable)?;
+                    let before = json.len();
+                    transcoder.push(part, &mut json).ok_or_else(unreadable)?;
                     // A part of a large value is only buffered.
-                    turns.spend(converted.len()).await;
-                    json.extend(converted);
+                    turns.spend(json.len() - before).await;
                 }
                 Ok(Some((Bytes::from(json), (body, transcoder, turns))))
             }
@@ -73,10 +73,9 @@ impl JsonTranscoder {
         self.output.is_none() && self.open.is_empty() && self.unread.is_empty()
     }
 
-    /// The JSON that `chunk` completes; `None` if the message does not match its schema.
-    fn push(&mut self, chunk: &[u8]) -> Option<Vec<u8>> {
+    /// Appends the JSON that `chunk` completes; `None` if the message does not match its schema.
+    fn push(&mut self, chunk: &[u8], json: &mut Vec<u8>) -> Option<()> {
         self.unread.extend_from_slice(chunk);
-        let mut json = Vec::with_capacity(chunk.len() * 2);
         if self.unread.len() >= HEAD_BYTES
             && let Some(kind) = self.output.take()
         {
@@ -85,8 +84,8 @@ impl JsonTranscoder {
             self.open.push(PartlyTranscodedMessage { kind, left, last: None });
             json.push(b'{');
         }
-        while self.step(&mut json)?.is_continue() {}
-        Some(json)
+        while self.step(json)?.is_continue() {}
+        Some(())
     }
 
     /// Converts a field, or begins or ends a message; breaks if that needs more bytes.
@@ -173,15 +172,18 @@ mod tests {
             let (frame, mut whole) = (framed(&response).expect("is small"), Vec::new());
             json::write(txn_response(), &frame[HEAD_BYTES..], &mut whole).expect("matches");
             let mut transcoder = JsonTranscoder::new(txn_response());
-            let json: Option<Vec<_>> =
-                frame.chunks(chunk_bytes).map(|chunk| transcoder.push(chunk)).collect();
-            prop_assert_eq!(json.map(|parts| parts.concat()), Some(whole));
+            let mut json = Vec::new();
+            for chunk in frame.chunks(chunk_bytes) {
+                prop_assert!(transcoder.push(chunk, &mut json).is_some());
+            }
+            prop_assert_eq!(json, whole);
             prop_assert!(transcoder.is_complete());
         }
 
         #[test]
         fn other_bytes_cause_no_panic(length in 0..40_u8, bytes in vec(0..40_u8, 0..40)) {
-            JsonTranscoder::new(txn_response()).push(&[&[0, 0, 0, 0, length], &bytes[..]].concat());
+            let frame = [&[0, 0, 0, 0, length], &bytes[..]].concat();
+            JsonTranscoder::new(txn_response()).push(&frame, &mut Vec::new());
         }
     }
 }

@@ -59,6 +59,8 @@ impl FrameReader {
             }
             let Some(part) = self.body.frame().await else { return Ok(None) };
             match part?.into_data() {
+                // Takes over the buffer, which saves the copy of a large message.
+                Ok(data) if self.read.is_empty() => self.read = data.into(),
                 Ok(data) => self.read.extend_from_slice(&data),
                 Err(trailers) => {
                     let trailers = trailers.into_trailers().unwrap_or_default();
