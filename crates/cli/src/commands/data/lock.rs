@@ -231,21 +231,12 @@ async fn hold(
             return Err(error);
         }
     };
-    let acquired = Instant::now();
     let exit = if options.command.is_empty() {
         hold_until_interrupted(&held, &mut signals, output).await
     } else {
-        run(&options.command, &held, options.ttl / GRACE_DIVISOR, &mut signals, output).await
+        run(options, &held, &mut signals, output).await
     };
     let was_lost = matches!(exit, Ok(Exit::Unavailable));
-    // A command that could not be started has not run, so another host may run it.
-    if let (Some(hold_for), Ok(Exit::Command(_))) = (options.hold_for, &exit) {
-        tokio::select! {
-        () = sleep(hold_for.saturating_sub(acquired.elapsed())) => {}
-        () = held.lost() => {}
-        _signal = signals.next() => {}
-        }
-    }
     if let Err(error) = held.release().await
         && !was_lost
     {
@@ -254,11 +245,10 @@ async fn hold(
     exit
 }
 
-/// Runs the command until it ends or the lease is lost.
+/// Runs the command until it ends or the lease is lost, and then waits for the rest of `--hold-for`.
 async fn run(
-    command: &[OsString],
+    options: &LockHoldArguments,
     held: &HeldLock,
-    grace: Duration,
     signals: &mut Signals,
     output: Output,
 ) -> anyhow::Result<Exit> {
@@ -267,17 +257,19 @@ async fn run(
         ("MAINSTAY_FENCING_TOKEN", OsStr::new(&token)),
         ("MAINSTAY_LOCK_KEY", OsStr::from_bytes(held.key())),
     ];
-    let mut tree = ProcessTree::start(command, &variables, output).context("start the command")?;
-    loop {
+    let (started, mut hold_for) = (Instant::now(), options.hold_for);
+    let mut tree =
+        ProcessTree::start(&options.command, &variables, output).context("start the command")?;
+    let code = loop {
         tokio::select! {
-            code = tree.wait() => return Ok(Exit::Command(code.context("wait for the command")?)),
+            code = tree.wait() => break code.context("wait for the command")?,
             () = held.lost() => {
                 note(
                     "the key was deleted, or its lease has ended or could not be renewed in time, so \
                      another program may be first: the command is told to stop",
                     output,
                 );
-                if !tree.stop(grace).await.context("stop the command")? {
+                if !tree.stop(options.ttl / GRACE_DIVISOR).await.context("stop the command")? {
                     note(
                         "some processes of the command cannot be killed and may run beside the \
                          next holder; they may belong to another user",
@@ -286,9 +278,24 @@ async fn run(
                 }
                 return Ok(Exit::Unavailable);
             }
-            signal = signals.next() => forward_signal(signal, &tree),
+            signal = signals.next() => {
+                hold_for = None;
+                forward_signal(signal, &tree);
+            }
+        }
+    };
+    if let Some(hold_for) = hold_for {
+        tokio::select! {
+            () = sleep(hold_for.saturating_sub(started.elapsed())) => {}
+            () = held.lost() => note(
+                "the command has finished, but the lock was lost before the end of --hold-for, so \
+                 another host may run it again",
+                output,
+            ),
+            _signal = signals.next() => {}
         }
     }
+    Ok(Exit::Command(code))
 }
 
 /// Prints the lock or leadership, and holds it until this program is interrupted or the lease is
