@@ -19,7 +19,7 @@ pub enum RoleLimit {
     Space,
     /// Requests per second on each node.
     Requests,
-    /// Bytes per second that each node receives and sends.
+    /// Bytes per second that are written and read through each node.
     Bytes,
     /// Open watches on each node.
     Watches,
@@ -99,8 +99,11 @@ impl fmt::Display for LimitReached {
         let Self { user, limit, used, max } = self;
         let (reached, remedy) = match limit {
             StoredLimit::RoleSpace(role) => (
-                format!("the role {role:?} uses {used} bytes, and its limit space is {max}"),
-                "keys are deleted and the history is compacted, or the limit is raised",
+                format!(
+                    "the role {role:?} uses {used} bytes for keys, their history, leases and \
+                     idempotency keys, and its limit space is {max}"
+                ),
+                "some are deleted, compacted or expired, or the limit is raised",
             ),
             StoredLimit::RoleLeases(role) => (
                 format!("the role {role:?} has {used} leases, and its limit leases is {max}"),

@@ -84,7 +84,6 @@ impl Amounts {
 #[derive(Debug)]
 struct Totals {
     held: Amounts,
-
     /// The connections that the node has for clients other than root.
     connections_max: AtomicU64,
     started: Instant,
@@ -171,7 +170,6 @@ impl Accounts {
     pub(crate) fn new() -> Self {
         let totals = Totals {
             held: Amounts::default(),
-
             connections_max: AtomicU64::new(u64::MAX),
             started: Instant::now(),
             second: AtomicU64::new(0),
@@ -405,9 +403,9 @@ impl Account {
         self.count_and_charge(Counter::ScannedKeys, keys, keys * BYTES_PER_VISIT);
     }
 
-    /// Counts bytes that were received or sent, also against the limits of its roles.
-    fn count_bytes(&self, counter: Counter, bytes: u64) {
-        self.count_and_charge(counter, bytes, bytes);
+    /// Counts bytes that were sent, also against the limits of its roles.
+    fn count_sent(&self, bytes: u64) {
+        self.count_and_charge(Counter::SentBytes, bytes, bytes);
     }
 
     fn count_and_charge(&self, counter: Counter, amount: u64, bytes: u64) {

@@ -289,7 +289,7 @@ impl AdmissionController {
         let frees_space = matches!(request.cost, RequestCost::Write { grows: false, .. });
         let of_roles = request
             .is_limited
-            .then(|| request.account.charge_teams(frees_space, wait_max))
+            .then(|| request.account.charge_teams(request.cost.bytes(), frees_space, wait_max))
             .flatten();
         let action = state.action(ProtectionMechanism::Rates, request);
         let is_refused = of_roles.as_ref().is_some_and(|throttled| !throttled.is_reserved);

@@ -95,6 +95,11 @@ impl Effect {
             (Command::LeaseRevoke { .. }, Outcome::LeaseRevoked { deleted }) => {
                 effect.deleted = *deleted
             }
+            (Command::Site(site), Outcome::LeaseRevoked { deleted: leases })
+                if matches!(**site, SiteCommand::ExpireLeasesOf(_)) =>
+            {
+                effect.subject = format!("{leases} of {}", effect.subject);
+            }
             (_, Outcome::LeaseGranted { id, .. }) => effect.subject = format!("lease {id}"),
             _ => {}
         }
@@ -188,7 +193,6 @@ pub(crate) fn subject(command: &Command) -> String {
     let subject = match command {
         Command::Put(put) => put.key.escape_ascii().to_string(),
         Command::Delete(delete) => range_text(&delete.range),
-
         Command::Compact { revision } => format!("revision {revision}"),
         Command::LeaseGrant { id, .. } | Command::LeaseRevoke { id } => format!("lease {id}"),
         Command::Auth(command) => text::auth_change(command),

@@ -4,9 +4,8 @@
 //! the revision of the first slice, and other tasks run in between. If that revision is compacted
 //! meanwhile, a read of the present revision starts again, and a read of an old one fails as
 //! compacted. The keys beyond a limit are counted in slices, too. `txn` has the transactions
-//! that only read, `sorted` the reads in another order than that of the keys,
-//! `range_parts` and `txn_plan` those of responses that are
-//! encoded while they are sent.
+//! that only read, `sorted` the reads in another order than that of the keys, and `range_parts` and
+//! `txn_plan` the responses that are encoded while they are sent.
 
 pub(crate) mod history;
 pub(crate) mod range_parts;
@@ -207,14 +206,12 @@ impl RangeRead<'_> {
         if !reader.read(|store| store.has_more_than(&self.query.range, FEW_VISITS.into())) {
             return Ok(());
         }
-        self.in_flight.take_turn(self.account, FEW_VISITS.into()).await;
-        if Instant::now() >= self.deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
+        self.in_flight.take_turn_before(self.deadline, self.account, FEW_VISITS.into()).await
     }
 
     /// Lets other tasks run between two slices.
     pub(crate) async fn yield_between_slices(&self) -> Result<(), ServiceError> {
-        self.in_flight.take_turn(self.account, SLICE_KEYS).await;
-        if Instant::now() >= self.deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
+        self.in_flight.take_turn_before(self.deadline, self.account, SLICE_KEYS).await
     }
 
     /// Truncates `slice` where the page, which has `before` bytes so far, is full; returns whether

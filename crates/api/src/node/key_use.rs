@@ -28,7 +28,7 @@ pub struct KeyAuthor {
     /// The revision that wrote it.
     #[serde(with = "As::<Decimal>")]
     pub revision: u64,
-    /// The user; empty without authentication, and `mainstay:system` if a lease has expired.
+    /// The user; empty without authentication, and `mainstay:system` if a lease has ended.
     pub user: String,
     /// The second in which it was written, in milliseconds since 1970. It is 0, and the user is
     /// empty, if the node does not remember them.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use mainstay_client::{CallError, ErrorCode, Failure};
+
 use crate::exit::UsageError;
 
 /// Splits at the last `=`, because a key may name a prefix that contains one.
@@ -21,4 +23,16 @@ pub(crate) fn by_key(
         }
     }
     Ok(values)
+}
+
+/// Removes the position from a node's complaint about the JSON that was made of assignments. The
+/// user has written no JSON.
+pub(crate) fn without_json_position(mut error: CallError) -> CallError {
+    if error.has_code(ErrorCode::MalformedJson)
+        && let Failure::Refused(problem) = &mut error.failure
+        && let Some((_position, why)) = problem.detail.split_once(": ")
+    {
+        problem.detail = why.to_owned();
+    }
+    error
 }

@@ -168,6 +168,11 @@ fn advice(error: &CallError) -> Option<String> {
             ErrorCode::TooLarge | ErrorCode::KeyTooLarge | ErrorCode::TooManyOperations => {
                 "send less at a time, or raise the limit with mainstay settings"
             }
+            ErrorCode::Overloaded
+                if problem.reason.as_ref().is_some_and(|it| it.starts_with("role_")) =>
+            {
+                "`mainstay top` shows what the role uses; root changes its limits with `mainstay role limit`"
+            }
             ErrorCode::Overloaded | ErrorCode::IdempotencyFull => {
                 "try again later, or send less at a time"
             }

@@ -69,6 +69,15 @@ impl Accounts {
         Remote { address, connection: Some(Arc::new(connection)) }
     }
 
+    /// The account of the last request on `connection`, or else that of `address`.
+    pub(crate) fn last_of(
+        &self,
+        connection: Option<&Connection>,
+        address: SocketAddr,
+    ) -> Arc<Account> {
+        connection.map_or_else(|| self.of_address(address.ip()), Connection::account)
+    }
+
     /// The client that has all the connections that it may have.
     pub(crate) fn at_share_of_connections(&self) -> Option<Arc<Account>> {
         self.largest_holder(Resource::ConnectionPlaces).filter(|account| {
@@ -110,7 +119,7 @@ impl Connection {
         }
         let (account, received) = (owner.counted.account(), self.received.swap(0, Relaxed));
         if received > 0 {
-            account.count_bytes(Counter::ReceivedBytes, received);
+            account.count(Counter::ReceivedBytes, received);
         }
         Arc::clone(account)
     }
@@ -149,7 +158,7 @@ impl Connection {
 impl Drop for Connection {
     fn drop(&mut self) {
         let account = self.owner.get_mut().counted.account();
-        account.count_bytes(Counter::ReceivedBytes, *self.received.get_mut());
+        account.count(Counter::ReceivedBytes, *self.received.get_mut());
     }
 }
 
@@ -170,7 +179,7 @@ impl Remote {
     /// Counts bytes to the client.
     pub fn count_sent(&self, bytes: usize) {
         if let Some(connection) = &self.connection {
-            connection.owner.lock().counted.account().count_bytes(Counter::SentBytes, bytes as u64);
+            connection.owner.lock().counted.account().count_sent(bytes as u64);
         }
     }
 

@@ -1,8 +1,9 @@
 //! The rates of a role on this node, which all of its users share.
 //!
 //! The size of a response is unknown when its request is admitted. So bytes are charged as they
-//! pass, and a team that has used more than its limit allows is refused until it has made up for
-//! that. Meanwhile its events and large responses are slowed down.
+//! are sent, and a team that has used more than its limit allows is refused until it has made up for
+//! that. Meanwhile its events and large responses are slowed down. A write is charged only once it
+//! is admitted, so one of any size gets through, and retries do not prolong the wait.
 
 use std::{
     num::NonZeroU32,
@@ -110,9 +111,15 @@ impl Account {
         longest.map(|debt| debt.min(SENDING_PAUSE_MAX))
     }
 
-    /// Charges a request to the roles of its user. Returns the limit that refuses it, or else the
-    /// one that delays it the longest. A request that `frees_space` is not refused for bytes.
-    pub(crate) fn charge_teams(&self, frees_space: bool, wait_max: Duration) -> Option<Throttled> {
+    /// Charges a request that writes `bytes` to the roles of its user. Returns the limit that refuses
+    /// it, or else the one that delays it the longest. A request that `frees_space` is not refused
+    /// for bytes.
+    pub(crate) fn charge_teams(
+        &self,
+        bytes: usize,
+        frees_space: bool,
+        wait_max: Duration,
+    ) -> Option<Throttled> {
         let (state, now) = (self.state.lock(), self.totals.started.elapsed());
         let mut longest = None;
         for team in &state.teams {
@@ -123,6 +130,11 @@ impl Account {
             longest = Throttled::worse(longest, of_bytes);
             if longest.as_ref().is_none_or(|it: &Throttled| it.is_reserved) {
                 longest = Throttled::worse(longest, team.charge_request(now, wait_max));
+            }
+        }
+        if longest.as_ref().is_none_or(|it| it.is_reserved) {
+            for team in &state.teams {
+                team.spend_bytes(bytes as u64, now);
             }
         }
         longest

@@ -109,7 +109,8 @@ async fn the_busiest_client_is_first_with_its_rate_and_the_prefix_of_most_of_its
 async fn the_users_of_a_role_share_its_rate_of_requests() {
     let accounts = Accounts::new();
     let team = ["ann", "bob"].map(|name| limited(&accounts, name, RoleLimit::Requests, 10));
-    let admitted = |number: &usize| team[number % 2].charge_teams(false, Duration::ZERO).is_none();
+    let admitted =
+        |number: &usize| team[number % 2].charge_teams(0, false, Duration::ZERO).is_none();
     assert_eq!((0..100).filter(admitted).count(), 10);
     pass(&accounts, 1).await;
     assert_eq!((0..100).filter(admitted).count(), 10);
@@ -119,12 +120,23 @@ async fn the_users_of_a_role_share_its_rate_of_requests() {
 async fn a_role_beyond_its_bytes_may_only_delete_until_it_has_made_up_for_them() {
     let accounts = Accounts::new();
     let ann = limited(&accounts, "ann", RoleLimit::Bytes, 1_000);
-    ann.count_bytes(Counter::SentBytes, 5_500);
-    let refusal = ann.charge_teams(false, Duration::ZERO).expect("is refused");
+    ann.count_sent(5_500);
+    let refusal = ann.charge_teams(0, false, Duration::ZERO).expect("is refused");
     assert_eq!((refusal.limit, refusal.wait), (Limit::RoleBytes, Duration::from_millis(4_500)));
-    assert!(ann.charge_teams(true, Duration::ZERO).is_none());
+    assert!(ann.charge_teams(0, true, Duration::ZERO).is_none());
     assert_eq!(ann.sending_pause(), Some(Duration::from_secs(1)));
     pass(&accounts, 5).await;
     assert_eq!(ann.sending_pause(), None);
-    assert!(ann.charge_teams(false, Duration::ZERO).is_none());
+    assert!(ann.charge_teams(0, false, Duration::ZERO).is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_write_larger_than_the_byte_limit_passes_and_refused_ones_do_not_prolong_the_wait() {
+    let accounts = Accounts::new();
+    let ann = limited(&accounts, "ann", RoleLimit::Bytes, 1_000);
+    let write = || ann.charge_teams(16_000, false, Duration::ZERO).map(|refusal| refusal.wait);
+    let wait = Some(Duration::from_secs(15));
+    assert_eq!([write(), write(), write()], [None, wait, wait]);
+    pass(&accounts, 16).await;
+    assert_eq!(write(), None);
 }

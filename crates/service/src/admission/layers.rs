@@ -43,7 +43,8 @@ impl ProtectionLayers {
     }
 
     /// These layers with `changes` of the running node. If those `are_stored`, the node keeps only
-    /// what describes its machine, and follows the cluster in the others.
+    /// what describes its machine, and follows the cluster in the others. The value `default` takes
+    /// back only the node's own change.
     pub(crate) fn changed(
         &self,
         changes: &Entries,
@@ -52,16 +53,13 @@ impl ProtectionLayers {
         let (mut next, mut checked) = (self.clone(), self.combined());
         for (key, value) in changes {
             checked.set(key, value)?;
-            let is_unset = value == "default"
-                && !self.stored.contains_key(key)
-                && !self.configured.entries().contains_key(key);
-            if is_unset || (are_stored && !Protection::is_of_node(key)) {
+            if value == "default" || (are_stored && !Protection::is_of_node(key)) {
                 next.temporary.remove(key);
             } else {
                 next.temporary.insert(key.clone(), value.clone());
             }
         }
-        checked.check().map(|()| next)
+        checked.check().and(next.combined().check()).map(|()| next)
     }
 }
 
@@ -96,9 +94,12 @@ mod tests {
         );
         assert_eq!(rate(&layers.changed(&entries("client_rate=2"), true).unwrap()), "2");
 
+        assert_eq!(rate(&layers.changed(&entries("client_rate=default"), false).unwrap()), "2");
+
         layers.follow(entries("client_rate=4"));
         assert_eq!(rate(&layers), "4");
         layers.follow(Entries::new());
         assert_eq!(rate(&layers), "1");
+        assert_eq!(rate(&layers.changed(&entries("client_rate=default"), false).unwrap()), "1");
     }
 }

@@ -11,7 +11,7 @@ use std::sync::{
 
 use bytesize::ByteSize;
 use mainstay_kv::limits::{TXN_VISITS_MAX, reserve_of};
-use mainstay_world::PollWhenWoken;
+use mainstay_world::{Instant, PollWhenWoken};
 use tokio::sync::Semaphore;
 
 use crate::{
@@ -210,6 +210,17 @@ impl InFlightCounters {
         let _turn = self.slices.acquire().await;
         // hyper polls a response many times in a row, and the second poll would end a plain yield.
         PollWhenWoken::new(tokio::task::yield_now()).await;
+    }
+
+    /// As [`Self::take_turn`], for a read that fails at `deadline`.
+    pub(crate) async fn take_turn_before(
+        &self,
+        deadline: Instant,
+        account: &Account,
+        keys: u64,
+    ) -> Result<(), ServiceError> {
+        self.take_turn(account, keys).await;
+        if Instant::now() >= deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
     }
 
     /// As [`Self::take_turn`] before the next part of a response is encoded, but at the pace of the
@@ -422,11 +433,6 @@ impl ResponseMemoryPermit {
     pub(crate) fn release(&mut self, bytes: usize) {
         self.held.resize(self.held.amount() - bytes as u64);
         release(&self.in_flight.sending_bytes, bytes);
-    }
-
-    /// See [`InFlightCounters::take_turn`].
-    pub(crate) async fn take_turn(&self) {
-        self.in_flight.take_turn(self.held.account(), 0).await;
     }
 
     /// See [`InFlightCounters::take_sending_turn`].

@@ -22,7 +22,7 @@ macro_rules! limits {
 limits! {
     NodeRate "node_rate" "this node gets too many requests a second";
     ClientRate "client_rate" "this client sends too many requests a second";
-    UserRate "user_rate" "this user sends too many requests a second";
+    UserRate "user_rate" "this client is blocked, or sends more requests a second than its own rate";
     PrefixRate "prefix_rate" "these keys get too many requests a second";
     RoleRequests "role_requests" "this team sends too many requests a second";
     RoleBytes "role_bytes" "this team sends and receives too many bytes a second";

@@ -133,7 +133,7 @@ impl Service {
                 Some(query) => Some(reader.read(self.replica(), &query).await?.0),
                 None => None,
             });
-            tokio::task::yield_now().await;
+            self.0.pipeline.in_flight.take_turn(&account, 0).await;
         }
         Ok(parts)
     }

@@ -26,7 +26,7 @@ pub(crate) mod stats;
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use mainstay_consensus::{Replica, RequestRejection};
+use mainstay_consensus::RequestRejection;
 use mainstay_kv::{
     Compare, Delete, KeyRange, Operand, Operation, OperationOutcome, Origin, RangeQuery, Refusal,
     Relation, SiteRole, Store, StoredPair, Txn, lock_key,
@@ -40,11 +40,13 @@ use self::{
     stats::LockStats,
 };
 use crate::{
+    accounts::Account,
     auth::rules::Access,
     context::{Priority, RequestContext},
     error::ServiceError,
     leader_contact::LeaderContact,
     operations::{Service, keys::check_range},
+    pipeline::Pipeline,
     response::{Consistency, ReadResult, TxnResult},
     store_reader::values::{complete, pairs_bytes},
 };
@@ -108,7 +110,9 @@ impl Service {
         let range = KeyRange::prefix(prefix);
         check_range(&range, &self.settings())?;
         let blocked = self.0.locks.blocked();
-        let list = |replica, _account| list(replica, &range, blocked, limit, context.deadline);
+        let list = |_replica, account| {
+            list(&self.0.pipeline, account, &range, blocked, limit, context.deadline)
+        };
         self.0.pipeline.read(context, ("locks", Access::Read(&range)), consistency, list).await
     }
 
@@ -363,19 +367,21 @@ impl LockNames {
 /// Locks are found by the keys of their holders and waiters. A lock that is blocked by a key
 /// without a lease may have neither, so the names in `blocked` are read too.
 async fn list(
-    replica: &Replica,
+    pipeline: &Pipeline,
+    account: Arc<Account>,
     range: &KeyRange,
     blocked: Vec<Bytes>,
     limit: usize,
     deadline: Instant,
 ) -> Result<((Vec<LockState>, bool), u64), ServiceError> {
+    let replica = &pipeline.replica;
     let LockNames { mut names, mut has_more, revision } =
         replica.read(|store| LockNames::find(store, range, limit));
     names.extend(blocked.into_iter().filter(|name| range.contains(name)));
     let mut locks = Vec::new();
     let mut bytes = 0;
     for name in names {
-        tokio::task::yield_now().await;
+        pipeline.in_flight.take_turn(&account, 0).await;
         let read = |store: &Store| {
             Queue::load(store, name.into()).map(|queue| StoredState::of(store, &queue))
         };

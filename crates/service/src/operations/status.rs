@@ -146,10 +146,7 @@ impl Service {
     /// turns.
     pub async fn take_turn(&self, client: &Remote) {
         let pipeline = &self.0.pipeline;
-        let account = client.connection.as_ref().map_or_else(
-            || pipeline.accounts.of_address(client.address.ip()),
-            |connection| connection.account(),
-        );
+        let account = pipeline.accounts.last_of(client.connection.as_deref(), client.address);
         pipeline.in_flight.take_turn(&account, 0).await;
     }
 

@@ -8,7 +8,6 @@ use std::{cmp::Reverse, collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use mainstay_kv::{KeyRange, RangeEnd, SpaceParts, Store, WalkedVersion};
-use mainstay_world::Instant;
 
 use crate::{
     accounts::{
@@ -306,10 +305,7 @@ impl Authorized<'_> {
             // The first slice is short, because it has waited for no turn.
             let mut steps = SLICE_VERSIONS / 64;
             while self.store(|store| store.walk_on(&mut walk, steps, &mut visit)) {
-                pipeline.in_flight.take_turn(&account, 0).await;
-                if Instant::now() >= context.deadline {
-                    return Err(ServiceError::ReadTimeout);
-                }
+                pipeline.in_flight.take_turn_before(context.deadline, &account, 0).await?;
                 steps = SLICE_VERSIONS;
             }
         }

@@ -38,7 +38,6 @@ impl Accounts {
     /// The account of a request whose user is not known: that of its connection's last request, or
     /// else that of its address.
     pub(crate) fn of_connection(&self, context: &RequestContext) -> Arc<Account> {
-        let last = context.connection.as_ref().map(|connection| connection.account());
-        last.unwrap_or_else(|| self.of_address(context.client.ip()))
+        self.last_of(context.connection.as_deref(), context.client)
     }
 }

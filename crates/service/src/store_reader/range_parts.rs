@@ -166,7 +166,7 @@ impl<'a> ChunkedRangeReader<'a> {
             if left.len() == 0 {
                 return Ok(parts);
             }
-            parts.permit.take_turn().await;
+            self.in_flight.take_turn(self.account, 0).await;
         }
     }
 

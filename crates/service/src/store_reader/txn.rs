@@ -142,8 +142,7 @@ impl<R: StoreReader> TxnRead<'_, R> {
     }
 
     async fn take_turn(&self, keys: u64) -> Result<(), ServiceError> {
-        self.in_flight.take_turn(self.account, keys).await;
-        if Instant::now() >= self.deadline { Err(ServiceError::ReadTimeout) } else { Ok(()) }
+        self.in_flight.take_turn_before(self.deadline, self.account, keys).await
     }
 }
 

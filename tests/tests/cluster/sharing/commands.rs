@@ -22,6 +22,8 @@ async fn explain_and_the_audit_log_name_who_has_deleted_a_key_and_nobody_else() 
     let deleted = shared.run(ANN, "del app/ --prefix -o json").await.expect_exit(0).json();
     let revision = deleted["revision"].as_str().expect("is a revision");
 
+    let of_ann = shared.run(ANN, "explain app/db").await;
+    assert_has(&of_ann.expect_exit(3).stderr, &["whether it was deleted is unknown", "root"]);
     let of_key = shared.run(ROOT, "explain app/db").await;
     assert_has(&of_key.expect_exit(3).stdout, &["(deleted)", "ann", "first", "root"]);
     assert_has(
@@ -84,4 +86,26 @@ async fn a_lock_with_hold_for_outlasts_its_command_and_shows_its_user() {
     first.signal(mainstay_tests::Signal::Terminate);
     assert_eq!(first.exit_code().await, 0);
     shared.run(ANN, "lock app/job --wait 0s true").await.expect_exit(0);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn hold_for_ends_with_a_signal_to_the_command_and_reports_a_lost_lock() {
+    let shared = Shared::start(1, &[]).await;
+    let start = async |script: &str| {
+        let endpoints = shared.cluster.endpoints();
+        let line =
+            format!("--user {ANN} --endpoints {endpoints} lock app/job --hold-for 1h -- sh -c");
+        let holder = shared.commands.start(&line.split(' ').chain([script]).collect::<Vec<_>>());
+        until("the command", async || holder.stdout().contains("runs").ok_or("not yet")).await;
+        holder
+    };
+    let mut stopped = start("echo runs; exec sleep 3600").await;
+    stopped.signal(mainstay_tests::Signal::Terminate);
+    assert_eq!(stopped.exit_code().await, 143);
+
+    let mut revoked = start("echo runs").await;
+    shared.administer("lease revoke --of-user ann").await;
+    revoked.exit_code().await;
+    assert_has(&revoked.stderr(), &["another"]);
 }

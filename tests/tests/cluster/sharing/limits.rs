@@ -54,11 +54,13 @@ async fn a_limit_for_nobody_or_with_an_unknown_unit_is_rejected_whole() {
         ("role limit root space=1MiB", "root cannot have limits"),
         ("role limit app watches=1 space=1MB/h", "a size such as"),
         ("role limit app watches=1 spaces=1MiB", "spaces"),
+        ("settings quota_warning_percent=90%", "quota_warning_percent"),
         ("protection client_rate=5 user_rate.anne=5", "there is no user"),
         ("lease revoke --of-user anne", "there is no user"),
     ] {
         let rejected = shared.run(ROOT, command).await;
         assert!(rejected.exit != 0 && rejected.stderr.contains(why), "{command}: {rejected:?}");
+        assert!(!rejected.stderr.contains("JSON"), "{command}: {rejected:?}");
     }
     shared.run(ANN, "role limit app space=1GiB").await.expect_exit(1);
     assert_eq!(
@@ -72,6 +74,21 @@ async fn a_limit_for_nobody_or_with_an_unknown_unit_is_rejected_whole() {
         0
     );
     assert_has(&shared.administer("protection").await, &["client_rate\toff"]);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_value_larger_than_the_byte_limit_is_written_and_then_the_team_waits() {
+    let shared = Shared::start(1, &[]).await;
+    shared.administer("role limit app bytes=1KiB/s").await;
+    let write = || shared.request(ANN, "PUT", "/v1/kv/app/large").body(vec![b'v'; 100_000]);
+    write().response().await.expect_status(200);
+    assert_has(
+        &write().response().await.expect_problem(429, "overloaded").detail,
+        &["bytes=1.0 KiB/s"],
+    );
+    let refused = shared.run(ANN, "put app/a 2 --timeout 2s").await;
+    assert_has(&refused.stderr, &["`mainstay top` shows what the role uses"]);
 }
 
 #[tokio::test]

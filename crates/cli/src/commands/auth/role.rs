@@ -11,7 +11,7 @@ use mainstay_client::{
 use crate::{
     commands::auth::enable::{add_name, change_auth},
     exit::{Exit, UsageError},
-    flags::assignment::{by_key, parse_assignment},
+    flags::assignment::{by_key, parse_assignment, without_json_position},
     output::{Output, format::legible_line, stdio, table::Table},
 };
 
@@ -57,7 +57,7 @@ enum RoleCommand {
     #[command(
         after_help = "space:    all versions of the keys that the role may write, and its users' leases\n\
     requests: per second on each node; 0 blocks the role, except that its leases are renewed\n\
-    bytes:    per second, received and sent by each node\n\
+    bytes:    per second, written and read through each node\n\
     watches:  open on each node\n\
     leases:   in the cluster"
     )]
@@ -177,7 +177,8 @@ async fn limit(
     client: &Client,
     output: Output,
 ) -> anyhow::Result<Exit> {
-    let changed = client.limit_role(role, &by_key(limits)?).await?.value;
+    let changed =
+        client.limit_role(role, &by_key(limits)?).await.map_err(without_json_position)?.value;
     // The change is made, so a failure to read it back is no error of the command.
     if client.auth_status().await.is_ok_and(|status| !status.value.enabled) {
         stdio::note("authentication is disabled, so the limits of roles apply to nobody yet");

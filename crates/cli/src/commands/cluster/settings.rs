@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::{
     exit::{Exit, UsageError},
-    flags::assignment::{by_key, parse_assignment},
+    flags::assignment::{by_key, parse_assignment, without_json_position},
     output::{Output, error_report::note, stdio, table::Table},
 };
 
@@ -50,7 +50,8 @@ pub(crate) async fn run(
         change.insert(key, value);
     }
     if !change.is_empty() {
-        settings = client.change_settings(&change, arguments.dry_run).await?.value;
+        let changed = client.change_settings(&change, arguments.dry_run).await;
+        settings = changed.map_err(without_json_position)?.value;
         settings.retain(|key, _value| change.contains_key(key));
         if arguments.dry_run {
             note("dry run: nothing was changed", output);

@@ -1,6 +1,6 @@
 //! `mainstay top`: which keys take the space, and which clients make the load.
 
-use std::{io::IsTerminal as _, time::Duration};
+use std::{ffi::OsString, io::IsTerminal as _, time::Duration};
 
 use bytesize::ByteSize;
 use clap::Args;
@@ -27,8 +27,9 @@ const CLEAR_SCREEN: &str = "\x1b[H\x1b[2J";
 )]
 pub(crate) struct TopArguments {
     /// List the next level below this prefix, such as app/
-    prefix: Option<String>,
-    /// How many prefixes and how many clients to show
+    prefix: Option<OsString>,
+    /// How many of the largest prefixes and the busiest clients to show; up to five prefixes with
+    /// many writes are added
     #[arg(long, env = "MAINSTAY_LIMIT", value_name = "COUNT", default_value_t = 10)]
     #[arg(hide_env_values = true, value_parser = clap::value_parser!(u64).range(1..=1000))]
     limit: u64,
@@ -43,7 +44,8 @@ pub(crate) async fn run(
     output: Output,
 ) -> anyhow::Result<Exit> {
     let prefix = arguments.prefix.as_deref().unwrap_or_default();
-    let read = async || client.usage(prefix.as_bytes(), arguments.limit).await.map(|it| it.value);
+    let read =
+        async || client.usage(prefix.as_encoded_bytes(), arguments.limit).await.map(|it| it.value);
     let mut usage = read().await?;
     if arguments.once || output != Output::Table || !std::io::stdout().is_terminal() {
         stdio::show_text(output, &usage, &text(&usage, output))?;

@@ -25,7 +25,7 @@ use crate::{
 /// The width of a value in the history.
 const VALUE_WIDTH: usize = 72;
 
-/// The author of the revisions that expiring leases write.
+/// The author of the revisions in which leases expire, or all leases of a user are revoked.
 const LEASE_EXPIRY: &str = "mainstay:system";
 
 #[derive(Debug, Args)]
@@ -69,6 +69,8 @@ pub(crate) async fn run(
     if explanation.changes.is_empty() {
         if output == Output::Json {
             show_json(&serde_json::Value::Null)?;
+        } else if let Some(why) = usage.why_unknown() {
+            note(&format!("there is no such key, and whether it was deleted is unknown: {why}"));
         } else {
             note("there is no such key");
         }
@@ -271,12 +273,18 @@ impl KeyUsage {
         Ok(usage)
     }
 
+    /// Why no member has answered, if none has.
+    fn why_unknown(&self) -> Option<&str> {
+        let errors: Option<Vec<_>> = self.nodes.iter().map(|node| node.error.as_deref()).collect();
+        errors?.first().copied()
+    }
+
     /// The suffix that names the author of a revision; empty if the author is unknown.
     fn author(&self, revision: u64) -> String {
         match self.authors.get(&revision) {
             None | Some(KeyAuthor { at_ms: 0, .. }) => String::new(),
             Some(KeyAuthor { user, at_ms, .. }) if user == LEASE_EXPIRY => {
-                format!("  ({}, when its lease expired)", show_time(*at_ms))
+                format!("  ({}, when its lease ended)", show_time(*at_ms))
             }
             Some(KeyAuthor { user, at_ms, .. }) if user.is_empty() => {
                 format!("  ({})", show_time(*at_ms))

@@ -23,7 +23,7 @@ pub(super) struct RoleLimitsChange {
     space: Given,
     /// Requests per second on each node, such as `"200/s"`; 0 blocks the role.
     requests: Given,
-    /// Bytes per second that each node receives and sends, such as `"5MiB/s"`.
+    /// Bytes per second that are written and read through each node, such as `"5MiB/s"`.
     bytes: Given,
     /// Open watches on each node.
     watches: Given,
