@@ -109,10 +109,30 @@ impl KeyTrie {
         let before = version_of(closest, log);
         if before.key.as_slice() == key {
             self.nodes[slot] = leaf;
+            if closest.live().is_none() {
+                self.unmark_path(key);
+            }
             return Some((closest, before));
         }
         self.add(key, leaf, before.key.as_slice());
         None
+    }
+
+    /// Removes the marks above a key that may exist now.
+    fn unmark_path(&mut self, key: &[u8]) {
+        let mut slot = NodeArena::ROOT;
+        while let Some(branch) = self.nodes[slot].branch() {
+            self.nodes.unmark(branch);
+            slot = child_for(branch, key);
+        }
+    }
+
+    /// Whether a mark says that `key`, which is in the trie, is deleted.
+    pub(crate) fn is_marked(&self, key: &[u8]) -> bool {
+        let root = self.nodes.root().first().and_then(|root| root.branch());
+        let mut path =
+            std::iter::successors(root, |branch| self.nodes[child_for(*branch, key)].branch());
+        path.any(|branch| self.nodes.is_marked(branch))
     }
 
     /// Sets the staged versions, which must be in `log` by now. Returns how many keys it had to
@@ -161,6 +181,7 @@ impl KeyTrie {
         let at = first_difference(key, closest).expect("the key is not there");
         let mut slot = NodeArena::ROOT;
         while let Some(branch) = self.nodes[slot].branch().filter(|branch| branch.at < at) {
+            self.nodes.unmark(branch);
             slot = child_for(branch, key);
         }
         let node = self.nodes[slot];
@@ -207,7 +228,7 @@ impl KeyTrie {
             Bound::Included(key) => self.cursor(key, true, log),
             Bound::Excluded(key) => self.cursor(key, false, log),
         };
-        LeafIter { front, back }
+        LeafIter { front, back, skips_deleted: false }
     }
 
     /// The cursor before the first key that is greater than `key`, or not less if `greater` is
@@ -283,9 +304,13 @@ mod tests {
 
     impl TrieAndMap {
         fn write(&mut self, key: &[u8]) {
+            self.set(key, true);
+        }
+
+        fn set(&mut self, key: &[u8], is_deleted: bool) {
             let position = (self.log.next_ordinal(), 0);
             let version = Version::tombstone(Key::new(key), position, VersionLinks::NONE);
-            let newest = VersionRef::new(self.log.push(version), true);
+            let newest = VersionRef::new(self.log.push(version), is_deleted);
             let before = self.trie.insert(key, newest, &self.log).map(|(before, _)| before);
             assert_eq!(before, self.map.insert(key.to_vec(), newest));
         }
@@ -301,6 +326,22 @@ mod tests {
                 self.map.range::<[u8], _>(bounds).map(|(_, newest)| *newest).collect();
             let range = || self.trie.range(bounds, &self.log);
             assert_eq!(range().collect::<Vec<_>>(), expected, "{bounds:?}");
+            let existing: Vec<_> =
+                expected.iter().copied().filter(|it| it.live().is_some()).collect();
+            assert_eq!(
+                range().without_deleted(true).collect::<Vec<_>>(),
+                existing,
+                "{bounds:?} without deleted keys"
+            );
+            assert!(
+                range().without_deleted(true).rev().eq(existing.iter().rev().copied()),
+                "{bounds:?}"
+            );
+            let mut both = range().without_deleted(true);
+            let met = std::iter::from_fn(|| {
+                both.next().map(|_first| 1 + usize::from(both.next_back().is_some()))
+            });
+            assert_eq!(met.sum::<usize>(), existing.len(), "{bounds:?} from both ends");
             let mut backwards: Vec<_> = range().rev().collect();
             backwards.reverse();
             assert_eq!(backwards, expected, "{bounds:?} backwards");
@@ -370,7 +411,7 @@ mod tests {
             let key = key(&mut number);
             // The trie alternately grows and shrinks, at times to nothing.
             if number(4) > u64::from(round / 500 % 2 == 1) * 2 {
-                twins.write(&key)
+                twins.set(&key, number(4) > 0)
             } else {
                 twins.remove(&key)
             }
@@ -383,6 +424,21 @@ mod tests {
             twins.check((Bound::Unbounded, Bound::Excluded(low)));
             twins.check((Bound::Excluded(high), Bound::Unbounded));
             twins.check((Bound::Included(low), Bound::Included(low)));
+        }
+    }
+
+    #[test]
+    fn deleted_keys_are_passed_in_few_steps_once_a_reader_has_seen_them() {
+        let mut twins = TrieAndMap::default();
+        (0..50_000).for_each(|number| twins.write(format!("lock/{number}").as_bytes()));
+        twins.set(b"lock/777", false);
+        twins.check((Bound::Unbounded, Bound::Unbounded));
+        let is_passed = |key: &&Vec<u8>| twins.trie.is_marked(key);
+        assert!(twins.map.keys().filter(is_passed).count() > 49_950);
+        assert!(!twins.trie.is_marked(b"lock/777"));
+        for key in [&b"lock/31415"[..], b"lock/27182/new"] {
+            twins.set(key, false);
+            twins.check((Bound::Unbounded, Bound::Unbounded));
         }
     }
 

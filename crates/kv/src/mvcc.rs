@@ -250,8 +250,10 @@ impl Keyspace {
 
     /// The newest versions of the existing keys of a range that is not a single key.
     pub(crate) fn present_references(&self, range: &KeyRange) -> impl Iterator<Item = VersionRef> {
-        let newest = bounds(range).map(|bounds| self.index.range(bounds, &self.log));
-        newest.into_iter().flatten().filter(|newest| newest.live().is_some())
+        bounds(range)
+            .map(|bounds| self.index.range(bounds, &self.log).without_deleted(true))
+            .into_iter()
+            .flatten()
     }
 
     /// The ordinals of the existing keys' versions in a range, in key order: the newest before the
@@ -264,7 +266,8 @@ impl Keyspace {
         let is_single = range.end == RangeEnd::Single;
         let one = if is_single { self.newest(&range.start) } else { None };
         let bounds = if is_single { None } else { bounds(range) };
-        let many = bounds.map(|bounds| self.index.range(bounds, &self.log));
+        let many =
+            bounds.map(|bounds| self.index.range(bounds, &self.log).without_deleted(end.is_none()));
         one.into_iter().chain(many.into_iter().flatten()).filter_map(move |newest| match end {
             None => newest.live(),
             Some(end) => self.log.newest_before(newest, end)?.live(),

@@ -203,7 +203,7 @@ impl RangeRead<'_> {
         &self,
         reader: &impl StoreReader,
     ) -> Result<(), ServiceError> {
-        if !reader.read(|store| store.has_more_than(&self.query.range, FEW_VISITS.into())) {
+        if !reader.read(|store| store.has_more_than(self.query, FEW_VISITS.into())) {
             return Ok(());
         }
         self.in_flight.take_turn_before(self.deadline, self.account, FEW_VISITS.into()).await

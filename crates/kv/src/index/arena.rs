@@ -12,10 +12,15 @@
 //! A branch that grows or shrinks is copied to another slot, and the next branch of the old length
 //! reuses the one that it left. Slabs are freed only when the last key is removed. Lookups and keys
 //! are the trie's concern.
+//!
+//! Deleted keys stay in the trie until they are compacted. A reader that finds only such keys below
+//! a branch *marks* it, so that the next one passes it in one step. Marks change no result, and are
+//! not part of the replicated state.
 
 use std::{
     collections::BTreeMap,
     ops::{Index, IndexMut},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
 use crate::version_log::version::VersionRef;
@@ -58,6 +63,9 @@ pub(crate) struct NodeArena {
     slabs: Vec<Vec<TrieNode>>,
     /// How often each slab was written to.
     writes: Vec<u64>,
+    /// One bit for each slot, set if the branch whose nodes begin there is marked. Readers set
+    /// them.
+    marks: Vec<AtomicU64>,
     /// Free lists by number of nodes: the first free slot of that length, which holds the next
     /// one. A list ends with the root's slot, which is never free.
     free_lists: [u32; SYMBOLS_BITS as usize + 1],
@@ -165,6 +173,11 @@ impl IndexMut<u32> for NodeArena {
     }
 }
 
+/// The word and the bit of a branch's mark.
+const fn mark_of(branch: TrieBranch) -> (usize, u64) {
+    (branch.first as usize / 64, 1 << (branch.first % 64))
+}
+
 /// The slab of a slot, and the index in it.
 const fn in_slab(slot: u32) -> (usize, usize) {
     (slot as usize / SLAB_LEN, slot as usize % SLAB_LEN)
@@ -242,7 +255,37 @@ impl NodeArena {
         left
     }
 
+    /// Whether all keys below `branch` are known to be deleted.
+    pub(crate) fn is_marked(&self, branch: TrieBranch) -> bool {
+        let (word, bit) = mark_of(branch);
+        self.marks[word].load(Relaxed) & bit != 0
+    }
+
+    /// Marks `branch` if each of its nodes is a deleted key or a marked branch; returns whether it
+    /// is marked.
+    pub(crate) fn try_mark(&self, branch: TrieBranch) -> bool {
+        if self.is_marked(branch) {
+            return true;
+        }
+        let is_deleted = |node: &TrieNode| match node.branch() {
+            Some(below) => self.is_marked(below),
+            None => node.newest().and_then(VersionRef::live).is_none(),
+        };
+        let are_all_deleted = self.of(branch).iter().all(is_deleted);
+        if are_all_deleted {
+            let (word, bit) = mark_of(branch);
+            self.marks[word].fetch_or(bit, Relaxed);
+        }
+        are_all_deleted
+    }
+
+    pub(crate) fn unmark(&mut self, branch: TrieBranch) {
+        let (word, bit) = mark_of(branch);
+        *self.marks[word].get_mut() &= !bit;
+    }
+
     fn release(&mut self, branch: TrieBranch) {
+        self.unmark(branch);
         let next = std::mem::replace(&mut self.free_lists[branch.len()], branch.first);
         self[branch.first] = TrieNode(u64::from(next));
     }
@@ -260,6 +303,7 @@ impl NodeArena {
         if self.slabs.last().is_none_or(|slab| slab.len() + nodes.len() > SLAB_LEN) {
             self.slabs.push(Vec::new());
             self.writes.push(0);
+            self.marks.resize_with(self.slabs.len() * SLAB_LEN / 64, AtomicU64::default);
         }
         let slabs_before = self.slabs.len() - 1;
         self.writes[slabs_before] += 1;

@@ -15,28 +15,49 @@ const PATH_LEN: usize = 16;
 pub(crate) struct LeafIter<'a> {
     pub(super) front: TrieCursor<'a>,
     pub(super) back: TrieCursor<'a>,
+    pub(super) skips_deleted: bool,
+}
+
+impl LeafIter<'_> {
+    /// Leaves out deleted keys if `skips_deleted`, a whole branch at a time where it has no others.
+    pub(crate) fn without_deleted(self, skips_deleted: bool) -> Self {
+        Self { skips_deleted, ..self }
+    }
+
+    fn is_skipped(&self, newest: VersionRef) -> bool {
+        self.skips_deleted && newest.live().is_none()
+    }
 }
 
 impl Iterator for LeafIter<'_> {
     type Item = VersionRef;
 
     fn next(&mut self) -> Option<VersionRef> {
-        if self.front.is(&self.back) {
-            return None;
+        while !self.front.is(&self.back) {
+            let newest = self.front.leaf()?;
+            if !self.is_skipped(newest) {
+                self.front.advance();
+                return Some(newest);
+            }
+            self.front.climb_deleted(&self.back);
+            self.front.advance();
         }
-        let newest = self.front.leaf();
-        self.front.advance();
-        newest
+        None
     }
 }
 
 impl DoubleEndedIterator for LeafIter<'_> {
     fn next_back(&mut self) -> Option<VersionRef> {
-        if self.front.is(&self.back) {
-            return None;
+        while !self.front.is(&self.back) {
+            self.back.retreat();
+            let newest = self.back.leaf()?;
+            if !self.is_skipped(newest) {
+                return Some(newest);
+            }
+            self.back.climb_deleted(&self.front);
+            self.back.settle();
         }
-        self.back.retreat();
-        self.back.leaf()
+        None
     }
 }
 
@@ -101,6 +122,21 @@ impl<'a> TrieCursor<'a> {
             *at += 1;
         }
         self.settle();
+    }
+
+    /// Shortens the path from a deleted key to the highest branch that has only deleted keys, and
+    /// does not contain the `other` end of the range.
+    fn climb_deleted(&mut self, other: &Self) {
+        while let [.., (siblings, at), (nodes, _)] = self.path[..] {
+            let has_other = other
+                .path
+                .get(self.path.len() - 1)
+                .is_some_and(|(its, _)| std::ptr::eq(*its, nodes));
+            if has_other || !siblings[at].branch().is_some_and(|it| self.trie.nodes.try_mark(it)) {
+                return;
+            }
+            self.path.pop();
+        }
     }
 
     fn settle(&mut self) {

@@ -1,9 +1,9 @@
 //! The source of watches: the events of each revision, in order.
 //!
 //! The log of versions is the list of events. A reader of all changes scans the log; a reader of a
-//! single key follows the links between its versions and skips everything else. A watch may start
-//! at the compaction revision itself: all events of that revision are retained, including
-//! tombstones; see `compaction`.
+//! single key follows the links between its versions and skips everything else, and so does the
+//! reader of a range that seldom changes. A watch may start at the compaction revision itself: all
+//! events of that revision are retained, including tombstones; see `compaction`.
 //!
 //! Watchers, filters and slow readers are the concern of the watch hub, above the store.
 
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Event, EventKind, KeyRange, RangeEnd, RevisionChanges,
     cold::{ColdValue, StoredValue},
-    mvcc::Keyspace,
+    mvcc::{Keyspace, bounds},
     query::{KeyValue, QueryError},
     version_log::version::{ROW_OVERHEAD_BYTES, Version, VersionPosition},
 };
@@ -70,6 +70,15 @@ const WINDOW: u64 = 4_096;
 
 /// The most windows that one step reads.
 const WINDOWS_MAX: usize = 256;
+
+/// A range is quiet if a step finds at most this many of its versions.
+const QUIET_VERSIONS_MAX: usize = STEPS_MAX / 32;
+
+/// The most keys of a quiet range whose links one step follows. They cost about as much as a scan.
+const QUIET_KEYS_MAX: usize = 2 * STEPS_MAX;
+
+/// The most versions that one step collects that way.
+const COLLECTED_MAX: usize = 1_024;
 
 impl Keyspace {
     pub(crate) fn changes(
@@ -136,20 +145,66 @@ impl Keyspace {
         from: VersionPosition,
         found: &mut ChangeCollector,
     ) -> VersionPosition {
-        let mut current = from.0;
+        let (mut current, mut matches) = (from.0, 0);
         let versions = self.log.from(self.log.first_at(from));
-        for (steps, (_, version)) in versions.enumerate() {
+        for (steps, (ordinal, version)) in versions.enumerate() {
             let position = version.position();
             let is_next = position.0 != current;
-            if steps >= STEPS_MAX || (is_next && found.is_full()) {
+            if is_next && found.is_full() {
                 return position;
+            }
+            if steps >= STEPS_MAX {
+                let is_quiet = matches <= QUIET_VERSIONS_MAX;
+                let next = is_quiet.then(|| self.changes_of_quiet_range(range, ordinal, found));
+                return next.flatten().unwrap_or(position);
             }
             current = position.0;
             if range.contains(version.key.as_slice()) {
+                matches += 1;
                 found.add(self, version);
             }
         }
         (self.revision + 1, 0)
+    }
+
+    /// Finds the changes of the range from the ordinal `begin` on by the links of its keys, so that
+    /// the versions of other keys cost nothing. Returns the position to continue from; `None` if
+    /// the range has too many keys.
+    fn changes_of_quiet_range(
+        &self,
+        range: &KeyRange,
+        begin: u64,
+        found: &mut ChangeCollector,
+    ) -> Option<VersionPosition> {
+        let (mut ordinals, mut end) = (Vec::new(), self.log.next_ordinal());
+        let keys = bounds(range).into_iter().flat_map(|bounds| self.index.range(bounds, &self.log));
+        for (count, newest) in keys.enumerate() {
+            if count >= QUIET_KEYS_MAX {
+                return None;
+            }
+            let mut at = self.log.newest_before(newest, end);
+            while let Some(reference) = at.filter(|reference| reference.ordinal() >= begin) {
+                let Some(version) = self.log.get(reference.ordinal()) else { break };
+                ordinals.push(reference.ordinal());
+                // The links lead from new to old, so the later part is left for the next step.
+                while ordinals.len() > COLLECTED_MAX {
+                    end = begin.midpoint(end);
+                    ordinals.retain(|ordinal| *ordinal < end);
+                }
+                at = self.log.newest_before(version.previous, end);
+            }
+        }
+        ordinals.sort_unstable();
+        for version in ordinals.into_iter().filter_map(|ordinal| self.log.get(ordinal)) {
+            let is_next =
+                found.revisions.last().is_none_or(|last| last.revision != version.mod_revision);
+            if is_next && found.is_full() {
+                return Some((version.mod_revision, 0));
+            }
+            found.add(self, version);
+        }
+        let next = self.log.from(end).next();
+        Some(next.map_or((self.revision + 1, 0), |(_, version)| version.position()))
     }
 
     /// Follows the links between the key's versions. They lead from new to old, so this goes

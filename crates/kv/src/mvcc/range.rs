@@ -174,9 +174,10 @@ impl Keyspace {
         Ok(PartialCount { count, last_key: None })
     }
 
-    /// Whether more than `count` keys of a range have a retained version.
-    pub(crate) fn has_more_than(&self, range: &KeyRange, count: usize) -> bool {
-        bounds(range).is_some_and(|bounds| self.index.range(bounds, &self.log).nth(count).is_some())
+    /// Whether a query passes more than `count` keys. A read of the past also passes deleted ones.
+    pub(crate) fn has_more_than(&self, query: &RangeQuery, count: usize) -> bool {
+        let keys = bounds(&query.range).map(|bounds| self.index.range(bounds, &self.log));
+        keys.is_some_and(|keys| keys.without_deleted(query.revision == 0).nth(count).is_some())
     }
 
     /// The number of existing keys outside a range; `None` if counting them takes more than

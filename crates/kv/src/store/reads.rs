@@ -75,10 +75,10 @@ impl Store {
         self.keyspace.count_part(range, revision, steps_max)
     }
 
-    /// Whether a query over the whole range, at any revision, has to read more than `count` keys.
+    /// Whether a query over its whole range has to read more than `count` keys.
     #[must_use]
-    pub fn has_more_than(&self, range: &KeyRange, count: usize) -> bool {
-        self.keyspace.has_more_than(range, count)
+    pub fn has_more_than(&self, query: &RangeQuery, count: usize) -> bool {
+        self.keyspace.has_more_than(query, count)
     }
 
     /// Evaluates a transaction that [writes nothing](Txn::is_read_only) and needs no cold value; see

@@ -155,7 +155,10 @@ impl Scrub {
             let reference = VersionRef::new(ordinal, version.is_tombstone());
             let newest = keyspace.newest(version.key.as_slice());
             let found = newest.and_then(|newest| keyspace.log.newest_before(newest, ordinal + 1));
-            if found != Some(reference) {
+            let exists = newest == Some(reference) && !version.is_tombstone();
+            if found != Some(reference)
+                || exists && keyspace.index.is_marked(version.key.as_slice())
+            {
                 return Err(CorruptionLocation::Index { revision });
             }
             next = ordinal + 1;

@@ -180,3 +180,45 @@ fn a_reader_can_abandon_a_partly_read_revision_and_read_another() {
     assert_eq!((other.revisions.len(), other.next_revision), (1, last + 1));
     assert_eq!(read(deleted).revisions.len(), 0, "from its beginning");
 }
+
+/// A long history in which `busy/` changes all the time, and `quiet/` seldom or in bursts.
+#[test]
+fn the_changes_of_a_quiet_range_are_complete_and_take_few_steps() {
+    let mut harness = TestStore::new();
+    for round in 0..900_u32 {
+        let mut operations: Vec<_> =
+            (0..100).map(|key| op_put(&format!("busy/{key}"), "")).collect();
+        let quiet_keys = match round {
+            0..5 | 600..660 => 0..25,
+            _ if round % 97 == 0 => 7..8,
+            _ => 0..0,
+        };
+        for key in quiet_keys.map(|key| format!("quiet/{key}")) {
+            let operation =
+                if round % 4 == 3 { op_delete(single(&key)) } else { op_put(&key, "v") };
+            operations.insert(50, operation);
+        }
+        harness.done(Command::Txn(txn(vec![], operations, vec![])));
+    }
+    harness.compact(4);
+    let all = lines(&changes(&harness, 4));
+    for (prefix, bytes_max, steps_max) in [
+        ("quiet/", usize::MAX, 4),
+        ("quiet/", 1_000, 100),
+        ("quiet/7", usize::MAX, 1),
+        ("none/", 1, 1),
+    ] {
+        let (range, mut unfinished) =
+            (KeyRange::prefix(bytes(prefix)), PartlyReadRevision::default());
+        let (mut found, mut next, mut steps) = (Vec::new(), 4, 0);
+        while next <= harness.store.revision() {
+            let part = changes_in_parts(&harness.store, &range, next, bytes_max, &mut unfinished);
+            let part = part.expect("readable");
+            found.extend(lines(&part));
+            (next, steps) = (part.next_revision, steps + 1);
+        }
+        let wanted: Vec<_> = all.iter().filter(|line| line.contains(prefix)).cloned().collect();
+        assert_eq!(found, wanted, "{prefix}");
+        assert!(steps <= steps_max, "{steps} steps for {prefix}");
+    }
+}

@@ -37,7 +37,7 @@ impl RangeRead<'_> {
     ) -> Result<(RangeOutcome, u64), ServiceError> {
         let query = self.query;
         let few = |store: &Store| {
-            let is_large = store.has_more_than(&query.range, FEW_KEYS);
+            let is_large = store.has_more_than(query, FEW_KEYS);
             let must_load = query.target == SortTarget::Value && store.cold_value_bytes() > 0;
             (!is_large && !must_load).then(|| (store.stored_range(query), store.revision()))
         };

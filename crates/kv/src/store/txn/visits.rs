@@ -138,7 +138,8 @@ impl<'a> VisitCounter<'a> {
         let Some(bounds) = bounds(range).filter(|_bounds| is_counted) else { return Ok(()) };
         let mut free_deleted = if self.purpose == Purpose::Forecast { ENTRY_BUDGET } else { 0 };
         let (before, keys_max) = (self.steps, if is_probe { self.steps_max + 1 } else { u64::MAX });
-        for (newest, _) in keyspace.index.range(bounds, &keyspace.log).zip(0..keys_max) {
+        let keys = keyspace.index.range(bounds, &keyspace.log).without_deleted(deleted_steps == 0);
+        for (newest, _) in keys.zip(0..keys_max) {
             let outlives = |ordinal: &u64| {
                 ending.is_empty()
                     || keyspace.log.get(*ordinal).is_some_and(|it| self.checker.outlives(it, 0))
