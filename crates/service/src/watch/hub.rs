@@ -7,9 +7,6 @@
 //! The task never waits for a watch: one that a full queue evicts ends, or later reads from the
 //! store what it missed. Other tasks run after a bounded amount of work, even if a million watches
 //! include the same key.
-//!
-//! A message costs far more than an event in it. So after a revision that went to many watches, the
-//! task pauses, and the revisions of that pause reach each watch in one message.
 
 mod fan_out;
 
@@ -19,7 +16,6 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::Duration,
 };
 
 use mainstay_kv::{Changes, QueryError, RevisionChanges, StoredChanges};
@@ -52,10 +48,6 @@ use crate::{
 /// After revisions for this many watches, other tasks run, so that the watches keep up.
 const DELIVERIES_MAX: usize = 1_024;
 
-/// A revision that goes to this many watches is followed by a pause.
-const WIDE_FAN_OUT: usize = 16;
-const BATCH_PAUSE: Duration = Duration::from_millis(2);
-
 /// All watches of one node.
 pub(crate) struct WatchHub {
     pub(crate) source: Box<dyn ChangeSource>,
@@ -85,8 +77,6 @@ struct Subscribers {
     reader: Option<ChangeReader>,
     pending: PendingRevisions,
     current: Option<RevisionFanOut>,
-    /// Whether a revision has gone to many watches since the last pause.
-    has_fanned_out: bool,
     closed: Option<CancelReason>,
 }
 
@@ -121,10 +111,6 @@ impl WatchHub {
                 tokio::task::yield_now().await;
             }
             if self.load_pending().await {
-                continue;
-            }
-            if std::mem::take(&mut self.subscribers.lock().has_fanned_out) {
-                mainstay_world::sleep(BATCH_PAUSE).await;
                 continue;
             }
             let feed = self.subscribers.lock().reader.as_ref().map(ChangeReader::feed);
@@ -177,7 +163,6 @@ impl WatchHub {
                 subscribers.current = Some(current);
                 break;
             }
-            subscribers.has_fanned_out |= current.watches >= WIDE_FAN_OUT;
             delivered += 1 + current.watches;
         }
         if let Some(dispatched) = subscribers.dispatched_revision() {

@@ -600,17 +600,12 @@ proptest! {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_hub_pauses_to_batch_only_after_a_revision_with_many_watches() {
+async fn an_event_is_not_delayed_after_a_revision_with_many_watches() {
     let setup = Setup::new().run();
-    let mut single = setup.watch(key("single"), 0);
-    let mut many: Vec<_> = (0..16).map(|_| setup.watch(key("many"), 0)).collect();
+    let mut many: Vec<_> = (0..100).map(|_| setup.watch(key("many"), 0)).collect();
     let began = mainstay_world::Instant::now();
     for _ in 0..3 {
-        assert_eq!(setup.store.put("single", "x"), next_revision(&mut single).await);
+        assert_eq!(setup.store.put("many", "x"), next_revision(&mut many[0]).await);
     }
-    assert_eq!(setup.store.put("many", "x"), next_revision(&mut many[0]).await);
     assert_eq!(began.elapsed(), Duration::ZERO);
-    mainstay_world::sleep(Duration::from_millis(1)).await;
-    assert_eq!(setup.store.put("many", "x"), next_revision(&mut many[0]).await);
-    assert_eq!(began.elapsed(), Duration::from_millis(2));
 }
