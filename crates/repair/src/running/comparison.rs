@@ -6,6 +6,9 @@
 //! newest state, and is silent from then on. A voter whose store is known to be damaged gives no
 //! hash. The same messages tell all members of this node's damage and disputes.
 //!
+//! A round first asks only as many voters as form a majority with this member, because they nearly
+//! always agree with it. If they do not, it asks all.
+//!
 //! A voter whose state is an unconfirmed copy of another one's says so, and confirms nothing.
 //!
 //! If voters differ and no hash has a majority, the state is *contested*. If that lasts, it becomes
@@ -23,6 +26,7 @@ use futures_util::future::join_all;
 use mainstay_consensus::ReadOnlyReason;
 use mainstay_peer::{
     link::peers::Peers,
+    membership::quorum::has_quorum,
     message::{HashRequest, HashResponse, PeerRequest, PeerResponse},
 };
 use mainstay_replica::{
@@ -251,9 +255,7 @@ impl ComparisonTask {
             false
         });
         let asked_at = Instant::now();
-        let mut responses = self.ask(&others, voters, &question.checkpoints).await;
-        responses
-            .retain(|id, response| is_voter(voters, *id) && !response.integrity.is_store_damaged);
+        let responses = self.ask_until_agreed(&others, voters, &question.checkpoints).await;
         // If the store was replaced meanwhile, the hashes in `question` no longer describe it.
         let is_same_store = store.hashes().generation() == question.generation;
         if is_same_store {
@@ -303,8 +305,35 @@ impl ComparisonTask {
         others.iter().any(lacks_report).then_some(REPORT_RETRY_PAUSE)
     }
 
-    /// Asks the voters for their store hashes at the log indexes of `checkpoints`, and returns the
-    /// responses by member.
+    /// Asks the fewest voters that can confirm the newest of `checkpoints`, and all unless they do.
+    async fn ask_until_agreed(
+        &mut self,
+        others: &BTreeSet<u64>,
+        voters: &[BTreeSet<u64>],
+        checkpoints: &[HashCheckpoint],
+    ) -> BTreeMap<u64, HashResponse> {
+        let Peers { node_id, links, .. } = &self.peers;
+        let all: Vec<u64> = others
+            .iter()
+            .copied()
+            .filter(|id| is_voter(voters, *id) && links.is_healthy(*id))
+            .collect();
+        let is_majority =
+            |count: &usize| has_quorum(voters, |id| id == *node_id || all[..*count].contains(&id));
+        let is_routine =
+            self.contested.is_none() && self.copies.is_empty() && self.lagging_indexes.is_empty();
+        if let Some(count) = (1..all.len()).find(is_majority).filter(|_count| is_routine) {
+            let responses = self.ask(others, &all[..count], voters, checkpoints).await;
+            let verdicts = self.tally(checkpoints, &responses, voters).verdicts;
+            if verdicts.first().is_none_or(|(_newest, verdict)| *verdict == Verdict::Agreed) {
+                return responses;
+            }
+        }
+        self.ask(others, &all, voters, checkpoints).await
+    }
+
+    /// Asks the voters `asked` for their store hashes at the log indexes of `checkpoints`, and
+    /// returns the responses of intact voters by member.
     ///
     /// The request also carries this node's *integrity* report: its worst damage, and whether the
     /// voters' hashes are in dispute. So the request also goes to each of the `others` that has not
@@ -312,6 +341,7 @@ impl ComparisonTask {
     async fn ask(
         &mut self,
         others: &BTreeSet<u64>,
+        asked: &[u64],
         voters: &[BTreeSet<u64>],
         checkpoints: &[HashCheckpoint],
     ) -> BTreeMap<u64, HashResponse> {
@@ -321,7 +351,7 @@ impl ComparisonTask {
         let indexes = checkpoints.iter().map(|checkpoint| checkpoint.index).collect();
         let request = &PeerRequest::Hashes(HashRequest { indexes, integrity: integrity.clone() });
         let recipients = others.iter().filter(|id| {
-            let is_asked = !checkpoints.is_empty() && is_voter(voters, **id);
+            let is_asked = !checkpoints.is_empty() && asked.contains(id);
             is_asked || self.sent_reports.get(id) != Some(&integrity)
         });
         let reachable =
@@ -348,6 +378,8 @@ impl ComparisonTask {
                 self.sent_reports.remove(&id);
             }
         }
+        responses
+            .retain(|id, response| is_voter(voters, *id) && !response.integrity.is_store_damaged);
         responses
     }
 
