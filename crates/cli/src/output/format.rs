@@ -112,8 +112,10 @@ fn is_visible(character: char, before: char) -> bool {
 }
 
 fn push_bytes(text: &mut String, bytes: &[u8]) {
+    // Without `write!`, which would take most of the time to print binary values.
+    let digit = |half: u8| char::from(b"0123456789abcdef"[usize::from(half)]);
     for byte in bytes {
-        write!(text, "\\x{byte:02x}").expect("a string takes all that is written");
+        text.extend(['\\', 'x', digit(byte >> 4), digit(byte & 0xf)]);
     }
 }
 
