@@ -341,6 +341,14 @@ impl Response {
             .unwrap_or_else(|error| panic!("no JSON ({error}): {}", self.text()))
     }
 
+    /// The status; for a batch, that of the first operation if it has failed.
+    #[must_use]
+    pub fn operation_status(&self) -> u16 {
+        let document: Value = serde_json::from_slice(&self.body).unwrap_or_default();
+        let status = document.pointer("/results/0/error/status").and_then(Value::as_u64);
+        status.and_then(|status| status.try_into().ok()).unwrap_or(self.status)
+    }
+
     /// The value of a header; empty if it is missing.
     #[must_use]
     pub fn header(&self, name: &str) -> &str {

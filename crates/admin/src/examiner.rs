@@ -62,7 +62,7 @@ impl Examiner {
             unreachable_patience: Duration::ZERO,
             ..ClientOptions::new(vec![own])
         };
-        Self { client: Client::new(net, options), last: Mutex::new(None) }
+        Self { client: Client::new(net, options).with_batches(false), last: Mutex::new(None) }
     }
 
     /// An examination that is at most `FRESH` old.

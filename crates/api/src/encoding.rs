@@ -10,7 +10,7 @@ pub(crate) mod lenient_base64;
 
 use std::{fmt, marker::PhantomData};
 
-use base64::{display::Base64Display, engine::general_purpose::STANDARD};
+use base64::display::Base64Display;
 use bytes::Bytes;
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
@@ -90,31 +90,41 @@ impl Encoding<u64> for Decimal {
     }
 }
 
+/// Whether a number can be left out of a request.
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
+pub(crate) const fn is_zero(number: &u64) -> bool {
+    *number == 0
+}
+
 /// Bytes as standard base64 with padding; other common variants are read as well.
 #[derive(Debug)]
 pub struct Base64;
 
 impl Encoding<Bytes> for Base64 {
     fn encode<S: Serializer>(bytes: &Bytes, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(&Base64Display::new(bytes, &STANDARD))
+        to.collect_str(&Base64Display::new(bytes, &*lenient_base64::ANY_STANDARD))
     }
 
     fn decode<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
-        struct Text;
-        impl Visitor<'_> for Text {
-            type Value = Bytes;
+        from.deserialize_str(Base64Text(|_text: &str, bytes| bytes))
+    }
+}
 
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter
-                    .write_str("a string of base64; for plain text, add _text to the field's name")
-            }
+/// Reads a string of base64, and makes a value from it and its bytes.
+struct Base64Text<F>(F);
 
-            fn visit_str<E: Error>(self, text: &str) -> Result<Bytes, E> {
-                let bytes = lenient_base64::decode(text.as_bytes()).map(Bytes::from);
-                bytes.ok_or_else(|| E::invalid_value(Unexpected::Other("other text"), &self))
-            }
+impl<T, F: FnOnce(&str, Bytes) -> T> Visitor<'_> for Base64Text<F> {
+    type Value = T;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a string of base64; for plain text, add _text to the field's name")
+    }
+
+    fn visit_str<E: Error>(self, text: &str) -> Result<T, E> {
+        match lenient_base64::decode(text.as_bytes()) {
+            Some(bytes) => Ok(self.0(text, bytes.into())),
+            None => Err(E::invalid_value(Unexpected::Other("other text"), &self)),
         }
-        from.deserialize_str(Text)
     }
 }
 
@@ -129,6 +139,34 @@ impl Encoding<Bytes> for KeyBase64 {
 
     fn decode<'de, D: Deserializer<'de>>(from: D) -> Result<Bytes, D::Error> {
         Base64::decode(from)
+    }
+}
+
+/// A key of a request in base64, with its spelling if that may have been meant as plain text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SentKey {
+    /// The key.
+    pub bytes: Bytes,
+    /// What was sent, if it decodes to bytes that are not text.
+    pub doubtful_text: Option<Box<str>>,
+}
+
+impl From<Bytes> for SentKey {
+    fn from(bytes: Bytes) -> Self {
+        Self { bytes, doubtful_text: None }
+    }
+}
+
+impl Encoding<SentKey> for KeyBase64 {
+    fn encode<S: Serializer>(key: &SentKey, to: S) -> Result<S::Ok, S::Error> {
+        Self::encode(&key.bytes, to)
+    }
+
+    fn decode<'de, D: Deserializer<'de>>(from: D) -> Result<SentKey, D::Error> {
+        from.deserialize_str(Base64Text(|text: &str, bytes: Bytes| SentKey {
+            doubtful_text: lenient_base64::may_be_plain_text(&bytes).then(|| text.into()),
+            bytes,
+        }))
     }
 }
 

@@ -66,7 +66,7 @@ pub use disaster_recovery::{
 };
 pub use doctor::{DoctorReport, Finding, Verdict};
 pub use encoding::{
-    As, Base64, Decimal, Encoding,
+    As, Base64, Decimal, Encoding, SentKey,
     lenient_base64::{FOR_URLS, decode as decode_base64, encode_key, may_be_plain_text},
 };
 pub use jobs::{Job, JobList, JobProgress, JobState};
@@ -97,9 +97,14 @@ pub use states::{
     sites::{DrillPoint, FailoverState, SiteEventKind, SiteRole},
 };
 pub use store::{
+    batch::{
+        BATCH_OPERATIONS_MAX, BatchDelete, BatchGet, BatchKeepAlive, BatchOperation, BatchPut,
+        BatchRequest,
+    },
+    batch_result::{BatchDeleted, BatchFound, BatchResponse, BatchResult, BatchWritten},
     import::{ImportProgress, ImportRequest, ImportState},
     key_restore::{KeyChange, KeyRestoreRequest, KeyRestoreResult},
-    keys::{CompactRequest, Compacted, Deleted, KeysRestored, Page, Pair, Written},
+    keys::{CompactRequest, Compacted, Consistency, Deleted, KeysRestored, Page, Pair, Written},
     lease::{AtRevision, GrantRequest, Lease, LeaseGranted, Leases, LeasesRevoked, SessionOpened},
     lock::{LockGranted, LockHolder, LockList, LockStatus},
     text_fields::MalformedTxn,

@@ -19,7 +19,7 @@ pub enum TookEffect {
 
 /// An RFC 9457 problem document, with which a node refused a request.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Problem"))]
 #[serde(tag = "type", rename = "about:blank")]
 #[error("{}", if .detail.is_empty() { .title } else { .detail })]
 pub struct Problem {

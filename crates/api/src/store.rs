@@ -1,5 +1,8 @@
-//! The requests and responses of the store: keys, transactions, leases, locks, watches and imports.
+//! The requests and responses of the store: keys, transactions, batches, leases, locks, watches and
+//! imports.
 
+pub(crate) mod batch;
+pub(crate) mod batch_result;
 pub(crate) mod import;
 pub(crate) mod key_restore;
 pub(crate) mod keys;

@@ -7,7 +7,7 @@ use mainstay_world::{Buggify, Instant, Net};
 
 use crate::{
     credentials::Credentials, endpoint::Endpoint, options::ClientOptions,
-    transport::endpoint_pool::EndpointPool, write_origin::SessionSequencer,
+    transport::endpoint_pool::EndpointPool, write_origin::OwnSessions,
 };
 
 /// A client of one cluster. Clones are cheap and share connections, known members, the session for
@@ -21,6 +21,8 @@ pub struct Client {
     pub(crate) is_forced: bool,
     /// Whether puts, deletions and transactions are only checked.
     pub(crate) is_dry_run: bool,
+    /// Whether concurrent calls share requests.
+    pub(crate) sends_batches: bool,
 }
 
 /// The state shared by the clones of a client.
@@ -35,8 +37,8 @@ pub(crate) struct ClientState {
     pub(crate) buggify: Buggify,
     /// The origin of the time in `retries`.
     pub(crate) started: Instant,
-    /// The session for writes without an origin; opened when first needed.
-    pub(crate) sequencer: tokio::sync::Mutex<Option<SessionSequencer>>,
+    /// The sessions for writes without an origin; opened when first needed.
+    pub(crate) sessions: OwnSessions,
 }
 
 impl Client {
@@ -73,12 +75,13 @@ impl Client {
                 urgent_retries: RetryBudget::new(),
                 buggify,
                 started: now,
-                sequencer: tokio::sync::Mutex::default(),
+                sessions: OwnSessions::default(),
                 options,
             }),
             if_lock: None,
             is_forced: false,
             is_dry_run: false,
+            sends_batches: true,
         }
     }
 
@@ -148,6 +151,14 @@ impl Client {
         Self { is_dry_run: true, ..self.clone() }
     }
 
+    /// A clone whose concurrent calls share requests, as by default, or do not. Commands and nodes
+    /// switch that off, because they also call nodes of 0.1.4 during an upgrade.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_batches(&self, sends_batches: bool) -> Self {
+        Self { sends_batches, ..self.clone() }
+    }
+
     /// Another client on the same network, whose writes have the same guard.
     fn with(&self, options: ClientOptions, credentials: Option<Credentials>) -> Self {
         let (net, buggify) = (Arc::clone(&self.shared.net), self.shared.buggify.clone());
@@ -155,6 +166,7 @@ impl Client {
             if_lock: self.if_lock.clone(),
             is_forced: self.is_forced,
             is_dry_run: self.is_dry_run,
+            sends_batches: self.sends_batches,
             ..Self::of(net, options, credentials, buggify)
         }
     }

@@ -1,6 +1,6 @@
 //! The address of a node for clients.
 
-use std::{fmt, io, str::FromStr};
+use std::{fmt, io, str::FromStr, sync::Arc};
 
 use mainstay_world::{Net, Stream, UNIX_PREFIX, without_url_secrets};
 
@@ -16,11 +16,11 @@ const HOST: &str = "127.0.0.1";
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// `host:port`, as used for [`mainstay_world::Net`].
-    address: String,
+    address: Arc<str>,
     /// Whether it speaks TLS.
     secured: bool,
-    /// What precedes the path of every request: empty, or without a slash at its end.
-    path: String,
+    /// What precedes the path of every request, without a slash at its end.
+    path: Option<Arc<str>>,
 }
 
 impl Endpoint {
@@ -39,7 +39,7 @@ impl Endpoint {
     /// The path below which a proxy serves the node, such as `/mainstay`; otherwise empty.
     #[must_use]
     pub fn path(&self) -> &str {
-        &self.path
+        self.path.as_deref().unwrap_or_default()
     }
 
     /// The value of the header `Host`.
@@ -81,7 +81,7 @@ impl fmt::Display for Endpoint {
         let tls = if self.secured { "s" } else { "" };
         match self.address.strip_prefix(UNIX_PREFIX) {
             Some(path) => write!(formatter, "unix{tls}://{path}"),
-            None => write!(formatter, "http{tls}://{}{}", self.address, self.path),
+            None => write!(formatter, "http{tls}://{}{}", self.address, self.path()),
         }
     }
 }
@@ -103,9 +103,9 @@ impl FromStr for Endpoint {
                     return Err(malformed());
                 }
                 return Ok(Self {
-                    address: format!("{UNIX_PREFIX}{path}"),
+                    address: format!("{UNIX_PREFIX}{path}").into(),
                     secured: scheme == "unixs",
-                    path: String::new(),
+                    path: None,
                 });
             }
             Some((scheme, _rest)) => {
@@ -153,7 +153,11 @@ impl FromStr for Endpoint {
         if !is_ipv6 && host.contains(['[', ']']) {
             return Err(malformed());
         }
-        Ok(Self { address: format!("{host}:{port}"), secured, path: path.to_owned() })
+        Ok(Self {
+            address: format!("{host}:{port}").into(),
+            secured,
+            path: (!path.is_empty()).then(|| path.into()),
+        })
     }
 }
 

@@ -5,10 +5,11 @@
 //! attempt was lost and the second one was refused because there is no leader, the outcome is
 //! unknown.
 
-use std::{io, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use http::StatusCode;
 use mainstay_api::{ErrorCode, Problem, TookEffect};
+use mainstay_world::with_causes;
 
 use crate::endpoint::Endpoint;
 
@@ -84,7 +85,7 @@ pub enum Failure {
         endpoint: Endpoint,
         /// The cause.
         #[source]
-        source: hyper::Error,
+        source: Arc<hyper::Error>,
     },
     /// The request was sent at least partly, but the connection was closed before the response.
     #[error("the connection to {endpoint} broke before an answer came")]
@@ -93,7 +94,7 @@ pub enum Failure {
         endpoint: Endpoint,
         /// The cause.
         #[source]
-        source: hyper::Error,
+        source: Arc<hyper::Error>,
     },
     /// There was no response in time.
     #[error("{endpoint} did not answer within {} ms", .waited.as_millis())]
@@ -142,6 +143,36 @@ impl Failure {
         matches!(self, Self::Refused(problem) if problem.read_only() == is_closed)
     }
 
+    /// The same failure, for another call of the same batch.
+    pub(crate) fn duplicate(&self) -> Self {
+        match self {
+            Self::Refused(problem) => Self::Refused(problem.clone()),
+            Self::Unreachable { endpoint, source } => Self::Unreachable {
+                endpoint: endpoint.clone(),
+                source: io::Error::new(source.kind(), with_causes(source)),
+            },
+            Self::NotSent { endpoint, source } => {
+                Self::NotSent { endpoint: endpoint.clone(), source: Arc::clone(source) }
+            }
+            Self::Lost { endpoint, source } => {
+                Self::Lost { endpoint: endpoint.clone(), source: Arc::clone(source) }
+            }
+            Self::TimedOut { endpoint, waited } => {
+                Self::TimedOut { endpoint: endpoint.clone(), waited: *waited }
+            }
+            Self::Busy { endpoint, waited } => {
+                Self::Busy { endpoint: endpoint.clone(), waited: *waited }
+            }
+            Self::Cancelled { endpoint, reason } => {
+                Self::Cancelled { endpoint: endpoint.clone(), reason: reason.clone() }
+            }
+            Self::Malformed { endpoint, what } => {
+                Self::Malformed { endpoint: endpoint.clone(), what: what.clone() }
+            }
+            Self::Unsendable { what } => Self::Unsendable { what },
+        }
+    }
+
     /// Whether the attempt may have taken effect, assuming that the request is a write.
     pub(crate) fn took_effect(&self) -> TookEffect {
         match self {
@@ -155,6 +186,17 @@ impl Failure {
                 TookEffect::Unknown
             }
         }
+    }
+}
+
+/// Converts an unsuccessful response to a failure.
+pub(crate) fn refusal(endpoint: &Endpoint, status: StatusCode, body: &[u8]) -> Failure {
+    match problem_of(status, body) {
+        Some(problem) => Failure::Refused(Box::new(problem)),
+        None => Failure::Malformed {
+            endpoint: endpoint.clone(),
+            what: format!("status {status} without a problem document"),
+        },
     }
 }
 

@@ -49,7 +49,8 @@
 //! - [`doctor`] examines a cluster for its [`diagnosis`]; `recipes` has locks, elections,
 //!   self-renewing leases and the cache of a prefix.
 //! - `kv` and `admin` have the methods of [`Client`]. Each builds a `Call` and decodes its response.
-//! - `retry` executes a call, and decides whether, when and where to send it again.
+//! - `retry` executes a call, and decides whether, when and where to send it again. Concurrent
+//!   attempts of small calls share a request (`retry::batch`).
 //! - `transport` selects an endpoint and exchanges one request with it.
 
 mod admin;
@@ -77,7 +78,7 @@ pub use endpoint::{Endpoint, EndpointError};
 pub use error::{CallError, Failure};
 pub use json::{pair_json, txn_from_json, txn_outcome_json};
 pub use kv::{
-    keys::{Condition, Consistency, DeleteRequest, GetRequest, PageRequest, Pages, PutRequest},
+    keys::{Condition, DeleteRequest, GetRequest, PageRequest, Pages, PutRequest},
     session::Session,
     txn::TxnRequest,
     watch::{Watch, WatchError, WatchMessage, WatchRequest},
@@ -85,12 +86,12 @@ pub use kv::{
 pub use mainstay_api::{
     Alert, AuthChange, AuthChanged, AuthStatus, Autopilot, AutopilotAdvice, AutopilotDecision,
     Backup, BackupPoint, BackupRange, BackupVerification, BaseList, BreakerState, BudgetKind,
-    BurnRate, CancelReason, Capacity, CircuitBreaker, ClientUsage, Cluster, Compacted, DamageKind,
-    DamageReport, Deleted, DiskReport, Drill, DrillPoint, DrillStarted, Drills, Election,
-    ElectionCause, ElectionPhases, ErrorBudget, ErrorCode, Fact, FailoverState, FailureDetector,
-    Forecast, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat, IgnoredHeartbeats,
-    ImportProgress, ImportState, Integrity, Job, JobList, JobProgress, JobState, KeyAuthor,
-    KeyChange, KeyRestoreRequest, KeyRestoreResult, KeyUse, KeyWatcher, LatencyBudget,
+    BurnRate, CancelReason, Capacity, CircuitBreaker, ClientUsage, Cluster, Compacted, Consistency,
+    DamageKind, DamageReport, Deleted, DiskReport, Drill, DrillPoint, DrillStarted, Drills,
+    Election, ElectionCause, ElectionPhases, ErrorBudget, ErrorCode, Fact, FailoverState,
+    FailureDetector, Forecast, FormatReport, Health, HealthCheck, HealthMonitor, HeldUpFormat,
+    IgnoredHeartbeats, ImportProgress, ImportState, Integrity, Job, JobList, JobProgress, JobState,
+    KeyAuthor, KeyChange, KeyRestoreRequest, KeyRestoreResult, KeyUse, KeyWatcher, LatencyBudget,
     LatencyStage, LeaderChange, Lease, LeaseGranted, LeasesRevoked, LimitReport, ListedBase,
     LockHolder, LockList, LockStatus, LostWrite, LostWritePage, Member, MemberChange,
     MemberChangeKind, MemberDamage, MemberResults, MemberRole, MonitorCheck, NewMember, NodeReport,

@@ -1,6 +1,7 @@
 //! Results with the metadata that every response carries.
 
 use http::HeaderMap;
+use mainstay_api::BatchResult;
 
 /// A result with the metadata of its response.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,6 +48,18 @@ pub enum Staleness {
 }
 
 impl ResponseMetadata {
+    /// The metadata of one result in the batch that has this metadata.
+    pub(crate) fn of_result(self, result: &BatchResult) -> Self {
+        Self {
+            revision: result.revision.unwrap_or(0),
+            staleness: result
+                .stale
+                .then(|| result.staleness_ms.map_or(Staleness::Unknown, Staleness::Ms)),
+            repeated: result.repeated,
+            ..self
+        }
+    }
+
     pub(crate) fn from_headers(headers: &HeaderMap) -> Self {
         let text = |name| headers.get(name).and_then(|value| value.to_str().ok());
         let number = |name| text(name).and_then(|text| text.parse().ok()).unwrap_or(0);

@@ -1,6 +1,6 @@
 //! Executing a call: it is attempted at one endpoint after another until there is a response, the
-//! deadline passes, or a retry could do harm. `call` describes the request, and `policy` says
-//! which failures are retried.
+//! deadline passes, or a retry could do harm. `call` describes the request, `policy` says which
+//! failures are retried, and `batch` sends the attempts of concurrent calls together.
 //!
 //! Every attempt after the first is charged to the retry budget, even at another endpoint:
 //! otherwise a cluster that responds late would get a multiple of its load. If the budget is
@@ -9,18 +9,19 @@
 //! unknown unless the last response settles it. While the circuit breakers of all endpoints are
 //! open, first attempts are charged, too.
 
+mod batch;
 mod call;
 mod policy;
 
 use std::{io, sync::Arc, time::Duration};
 
 use http::StatusCode;
-use mainstay_api::TookEffect;
+use mainstay_api::{BatchResult, TookEffect};
 use mainstay_resilience::{Backoff, RetryBudget};
 use mainstay_world::{BoxFuture, Instant, planted, random_u64, sleep};
 use serde::de::DeserializeOwned;
 
-pub(crate) use self::call::{Call, unsendable};
+pub(crate) use self::call::{BATCHED_BYTES_MAX, Call, unsendable};
 use self::{
     call::Idempotency,
     policy::{RetryDecision, decide},
@@ -28,16 +29,16 @@ use self::{
 use crate::{
     client::{Client, ClientState},
     endpoint::Endpoint,
-    error::{CallError, Failure, problem_of, settles_earlier_attempts},
+    error::{CallError, Failure, problem_of, refusal, settles_earlier_attempts},
     response::{Response, ResponseMetadata},
-    transport::{RawResponse, Transport},
+    transport::{self, RawResponse, Transport},
 };
 
 /// The state of a call between attempts.
 #[derive(Debug)]
 struct RetryState {
     attempts: u32,
-    /// The endpoints tried in this round; trying another one needs no pause.
+    /// The endpoints that have failed in this round; trying another one needs no pause.
     tried: Vec<Endpoint>,
     /// Whether a connection to any endpoint succeeded.
     reached: bool,
@@ -45,6 +46,44 @@ struct RetryState {
     may_have_taken_effect: bool,
     started: Instant,
     backoff: Backoff,
+}
+
+/// The response to a call that may have been sent in a batch.
+#[expect(clippy::large_enum_variant, reason = "the large one is the frequent one")]
+pub(crate) enum Reply {
+    Alone(RawResponse),
+    Batched(Endpoint, Response<BatchResult>),
+}
+
+/// What a successful attempt says about its node.
+trait NodeResponse {
+    fn term(&self) -> u64;
+
+    /// Whether the node responded from its copy because it reached no leader.
+    fn is_degraded(&self) -> bool;
+}
+
+impl NodeResponse for RawResponse {
+    fn term(&self) -> u64 {
+        transport::term(&self.headers)
+    }
+
+    fn is_degraded(&self) -> bool {
+        self.headers.contains_key("mainstay-degraded")
+    }
+}
+
+impl NodeResponse for Reply {
+    fn term(&self) -> u64 {
+        match self {
+            Self::Alone(response) => response.term(),
+            Self::Batched(_endpoint, response) => response.header.term,
+        }
+    }
+
+    fn is_degraded(&self) -> bool {
+        matches!(self, Self::Alone(response) if response.is_degraded())
+    }
 }
 
 /// The least time that must be left for repeating a write that was refused.
@@ -68,10 +107,78 @@ impl Client {
         call: &'a Call,
         deadline: Instant,
     ) -> BoxFuture<'a, Result<RawResponse, CallError>> {
-        Box::pin(self.attempts(call, deadline))
+        let attempt = move |node: Arc<Transport>| async move {
+            self.shared.attempt(&node, call, deadline).await
+        };
+        Box::pin(self.attempts(call, deadline, attempt))
     }
 
-    async fn attempts(&self, call: &Call, deadline: Instant) -> Result<RawResponse, CallError> {
+    /// As [`Self::call_until`]; concurrent calls share requests where they [allow
+    /// it](Call::allow_batch).
+    pub(crate) fn call_in_batch<'a>(
+        &'a self,
+        call: &'a Call,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<Reply, CallError>> {
+        Box::pin(
+            self.attempts(call, deadline, move |node| self.attempt_in_batch(node, call, deadline)),
+        )
+    }
+
+    /// As [`Self::call_json_until`], for a call that may be sent in a batch. `of_result` gets the
+    /// revision and the result then.
+    pub(crate) async fn call_json_in_batch<T: DeserializeOwned>(
+        &self,
+        call: &Call,
+        deadline: Instant,
+        of_result: fn(u64, BatchResult) -> Option<T>,
+    ) -> Result<Response<T>, CallError> {
+        match self.call_in_batch(call, deadline).await? {
+            Reply::Alone(response) => decode_json(call, response),
+            Reply::Batched(endpoint, response) => {
+                decode_result(call, endpoint, response, of_result)
+            }
+        }
+    }
+
+    async fn attempt_in_batch(
+        &self,
+        node: Arc<Transport>,
+        call: &Call,
+        deadline: Instant,
+    ) -> Result<Reply, Failure> {
+        let shared = &self.shared;
+        let in_flight = (self.sends_batches && call.may_be_batched())
+            .then(|| node.gathering.begin_call(call.is_urgent()));
+        if in_flight.as_ref().is_some_and(|call| !call.is_alone)
+            && let Some(operation) = call.to_operation()
+        {
+            let began = Instant::now();
+            let (wait, limit) = shared.time_for_attempt(&node, call, deadline.since(began));
+            let result = batch::attempt(shared, &node, operation, call.lane(), (began, wait)).await;
+            let is_complete =
+                |result: &BatchResult| !result.get.as_ref().is_some_and(|it| it.value_omitted);
+            let result = result.map(|response| response.filter(|it| is_complete(&it.value)));
+            if let Some(result) = result.transpose() {
+                let has_succeeded = result.as_ref().err().is_none_or(
+                    |it| matches!(it, Failure::Refused(problem) if problem.status < 500),
+                );
+                if call.idempotency != Idempotency::NotIdempotent {
+                    node.responses.record(has_succeeded, began.elapsed(), limit);
+                }
+                return result.map(|response| Reply::Batched(node.endpoint().clone(), response));
+            }
+        }
+        // Boxed, because it is several times as large as the rest of this future.
+        Box::pin(shared.attempt(&node, call, deadline)).await.map(Reply::Alone)
+    }
+
+    async fn attempts<R: NodeResponse, F: Future<Output = Result<R, Failure>>>(
+        &self,
+        call: &Call,
+        deadline: Instant,
+        attempt: impl Fn(Arc<Transport>) -> F,
+    ) -> Result<R, CallError> {
         let shared = &*self.shared;
         let started = Instant::now();
         self.refresh_members_if_due(started);
@@ -92,7 +199,7 @@ impl Client {
         loop {
             retry.attempts += 1;
             let node = retry.next_node(shared);
-            let failure = match shared.attempt(&node, call, deadline).await {
+            let failure = match attempt(Arc::clone(&node)).await {
                 Ok(response) => {
                     shared.endpoints.responded(node.endpoint(), response.term());
                     if response.is_degraded() {
@@ -104,6 +211,7 @@ impl Client {
                 Err(failure) => failure,
             };
             tracing::debug!(attempt = retry.attempts, error = %failure, "attempt failed");
+            retry.tried.push(node.endpoint().clone());
             let Some(wait) = shared.wait_before_retry(&mut retry, call, &failure, deadline) else {
                 return Err(retry.into_error(call, failure));
             };
@@ -156,21 +264,7 @@ impl Client {
         call: &Call,
         deadline: Instant,
     ) -> Result<Response<T>, CallError> {
-        let response = self.call_until(call, deadline).await?;
-        match serde_json::from_slice(&response.body) {
-            Ok(value) => {
-                Ok(Response { value, header: ResponseMetadata::from_headers(&response.headers) })
-            }
-            // The status that the call accepts may also come with an ordinary problem.
-            Err(error) => Err(match problem_of(response.status, &response.body) {
-                Some(problem) if !response.status.is_success() => CallError {
-                    took_effect: problem.took_effect,
-                    attempts: 1,
-                    failure: Failure::Refused(Box::new(problem)),
-                },
-                _ => malformed(call, response.endpoint, error.to_string()),
-            }),
-        }
+        decode_json(call, self.call_until(call, deadline).await?)
     }
 }
 
@@ -182,26 +276,16 @@ impl ClientState {
         deadline: Instant,
     ) -> Result<RawResponse, Failure> {
         let began = Instant::now();
-        // A retry of a large write would queue behind its first copy on a slow link, and prolong the wait.
-        let limit =
-            transport.responses.timeout(self.options.attempt_timeout) + call.transfer_time();
-        let remaining = deadline.since(began);
-        let wait = match call.idempotency {
-            Idempotency::NotIdempotent => remaining,
-            Idempotency::Read | Idempotency::Idempotent => remaining.min(limit),
-        };
+        let (wait, limit) = self.time_for_attempt(transport, call, deadline.since(began));
         let request = call.request(self, transport.endpoint(), wait)?;
         let response = if call.long_poll.is_zero() {
             let attempt = transport.circuit.begin(Instant::now());
-            let response = transport.exchange(request, wait, call.is_urgent()).await;
+            let response = transport.exchange(request, wait, call.lane()).await;
             if call.idempotency != Idempotency::NotIdempotent {
                 let has_succeeded = response.as_ref().is_ok_and(|it| !it.status.is_server_error());
                 transport.responses.record(has_succeeded, began.elapsed(), limit);
             }
-            let changed = transport.circuit.end(attempt, response.as_ref().err(), Instant::now());
-            if let Some(state) = changed {
-                tracing::debug!(endpoint = %transport.endpoint(), "the circuit breaker is now {state:?}");
-            }
+            transport.end_attempt(attempt, response.as_ref().err());
             response?
         } else {
             transport.long_poll(request, wait + call.long_poll).await?
@@ -210,6 +294,24 @@ impl ClientState {
             return Ok(response);
         }
         Err(refusal(&response.endpoint, response.status, &response.body))
+    }
+
+    /// How long an attempt may take if its call has the time `left`, and how long it could
+    /// otherwise.
+    fn time_for_attempt(
+        &self,
+        transport: &Transport,
+        call: &Call,
+        left: Duration,
+    ) -> (Duration, Duration) {
+        // A retry of a large write would queue behind its first copy on a slow link, and prolong
+        // the wait.
+        let limit =
+            transport.responses.timeout(self.options.attempt_timeout) + call.transfer_time();
+        match call.idempotency {
+            Idempotency::NotIdempotent => (left, limit),
+            Idempotency::Read | Idempotency::Idempotent => (left.min(limit), limit),
+        }
     }
 
     /// The pause before the next attempt, regardless of the budget; `None` if there must be no
@@ -289,12 +391,10 @@ impl RetryState {
     /// The next node to try; starts a new round when all were tried.
     fn next_node(&mut self, shared: &ClientState) -> Arc<Transport> {
         let now = Instant::now();
-        let node = shared.endpoints.pick(&self.tried, now).unwrap_or_else(|| {
+        shared.endpoints.pick(&self.tried, now).unwrap_or_else(|| {
             self.tried.clear();
             shared.endpoints.preferred(now)
-        });
-        self.tried.push(node.endpoint().clone());
-        node
+        })
     }
 
     fn into_error(self, call: &Call, failure: Failure) -> CallError {
@@ -311,15 +411,37 @@ impl RetryState {
     }
 }
 
-/// Converts an unsuccessful response to a failure.
-pub(crate) fn refusal(endpoint: &Endpoint, status: StatusCode, body: &[u8]) -> Failure {
-    match problem_of(status, body) {
-        Some(problem) => Failure::Refused(Box::new(problem)),
-        None => Failure::Malformed {
-            endpoint: endpoint.clone(),
-            what: format!("status {status} without a problem document"),
-        },
+fn decode_json<T: DeserializeOwned>(
+    call: &Call,
+    response: RawResponse,
+) -> Result<Response<T>, CallError> {
+    match serde_json::from_slice(&response.body) {
+        Ok(value) => {
+            Ok(Response { value, header: ResponseMetadata::from_headers(&response.headers) })
+        }
+        // The status that the call accepts may also come with an ordinary problem.
+        Err(error) => Err(match problem_of(response.status, &response.body) {
+            Some(problem) if !response.status.is_success() => CallError {
+                took_effect: problem.took_effect,
+                attempts: 1,
+                failure: Failure::Refused(Box::new(problem)),
+            },
+            _ => malformed(call, response.endpoint, error.to_string()),
+        }),
     }
+}
+
+/// The value in the result of an operation in a batch.
+pub(crate) fn decode_result<T>(
+    call: &Call,
+    endpoint: Endpoint,
+    response: Response<BatchResult>,
+    of_result: fn(u64, BatchResult) -> Option<T>,
+) -> Result<Response<T>, CallError> {
+    let Response { value: result, header } = response;
+    let value = result.revision.and_then(|revision| of_result(revision, result));
+    let what = "the result in the batch does not fit its operation";
+    Ok(Response { value: value.ok_or_else(|| malformed(call, endpoint, what.to_owned()))?, header })
 }
 
 /// The error for a successful response that cannot be decoded.

@@ -7,6 +7,7 @@
 
 pub(crate) mod circuit_breaker;
 pub(crate) mod endpoint_pool;
+pub(crate) mod gathering;
 mod shared_estimate;
 pub(crate) mod sse;
 
@@ -22,17 +23,32 @@ use hyper::{
 use hyper_util::rt::TokioIo;
 use mainstay_world::{BoxFuture, Instant, Net, spawn, timeout};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
-use self::{circuit_breaker::EndpointBreaker, shared_estimate::SharedEstimate};
+use self::{
+    circuit_breaker::{BreakerAttempt, EndpointBreaker},
+    gathering::Gathering,
+    shared_estimate::SharedEstimate,
+};
 use crate::{endpoint::Endpoint, error::Failure};
 
 /// The size limit of a response: the largest page that a node returns, in base64.
-const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
+pub(crate) const RESPONSE_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Connections idle for longer are not reused, because the node may be about to close them.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 /// Connections beyond the limit for urgent requests.
 const RESERVED: usize = 4;
+
+/// Which connections a request may use.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Lane {
+    /// Renewals and revocations of leases have some of their own.
+    Urgent,
+    /// Calls that could be in a batch, and batches, may use all others.
+    Small,
+    /// Large or slow calls leave an eighth of those to the small ones.
+    Other,
+}
 
 /// A completely received response.
 #[derive(Debug)]
@@ -41,18 +57,6 @@ pub(crate) struct RawResponse {
     pub(crate) status: StatusCode,
     pub(crate) headers: HeaderMap,
     pub(crate) body: Bytes,
-}
-
-impl RawResponse {
-    /// Whether the node responded from its copy because it reached no leader.
-    pub(crate) fn is_degraded(&self) -> bool {
-        self.headers.contains_key("mainstay-degraded")
-    }
-
-    /// The node's term; 0 if it is missing.
-    pub(crate) fn term(&self) -> u64 {
-        term(&self.headers)
-    }
 }
 
 /// The term in the headers of a response; 0 if it is missing.
@@ -69,6 +73,9 @@ pub(crate) struct Transport {
     /// One permit for each connection in use.
     permits: Semaphore,
     reserve: Semaphore,
+    /// Taken before one of `permits` in [`Lane::Other`].
+    other_permits: Semaphore,
+    pub(crate) gathering: Gathering,
     pub(crate) circuit: EndpointBreaker,
     /// How long connecting takes, and how long responses do.
     connects: SharedEstimate,
@@ -82,7 +89,7 @@ struct IdleConnection {
     since: Instant,
 }
 
-type Connection = SendRequest<Full<Bytes>>;
+pub(crate) type Connection = SendRequest<Full<Bytes>>;
 
 impl Transport {
     pub(crate) fn new(
@@ -98,6 +105,8 @@ impl Transport {
             connect_timeout,
             permits: Semaphore::new(connections_max),
             reserve: Semaphore::new(RESERVED),
+            other_permits: Semaphore::new(connections_max - connections_max / 8),
+            gathering: Gathering::default(),
             circuit,
             connects: SharedEstimate::default(),
             responses: SharedEstimate::default(),
@@ -109,30 +118,55 @@ impl Transport {
         &self.endpoint
     }
 
+    /// Tells the circuit breaker whether a request has got a response.
+    pub(crate) fn end_attempt(&self, attempt: BreakerAttempt, failure: Option<&Failure>) {
+        if let Some(state) = self.circuit.end(attempt, failure, Instant::now()) {
+            tracing::debug!(endpoint = %self.endpoint, "the circuit breaker is now {state:?}");
+        }
+    }
+
     /// Sends `request` and receives the whole response, within `wait`.
     pub(crate) async fn exchange(
         &self,
         request: Request<Full<Bytes>>,
         wait: Duration,
-        is_urgent: bool,
+        lane: Lane,
     ) -> Result<RawResponse, Failure> {
         let deadline = Instant::now() + wait;
-        let busy = || Failure::Busy { endpoint: self.endpoint.clone(), waited: wait };
-        let permit = async {
-            tokio::select! {
-                biased;
-                permit = self.permits.acquire() => permit,
-                permit = self.reserve.acquire(), if is_urgent => permit,
-            }
-        };
-        let _permit = timeout(wait, permit)
-            .await
-            .map_err(|_elapsed| busy())?
-            .expect("the semaphore is never closed");
+        let _permits =
+            timeout(wait, self.permits(lane)).await.map_err(|_elapsed| self.busy(wait))?;
         let (connection, response) = self.send_pooled(request, deadline, wait).await?;
         let response = self.read_whole(response, deadline, wait).await?;
         self.keep(connection);
         Ok(response)
+    }
+
+    /// Waits until a request may use a connection, for as long as it keeps the result.
+    pub(crate) async fn permits(&self, lane: Lane) -> [Option<SemaphorePermit<'_>>; 2] {
+        // The semaphores are never closed.
+        let share =
+            if lane == Lane::Other { self.other_permits.acquire().await.ok() } else { None };
+        let permit = tokio::select! {
+            biased;
+            permit = self.permits.acquire() => permit,
+            permit = self.reserve.acquire(), if lane == Lane::Urgent => permit,
+        };
+        [share, permit.ok()]
+    }
+
+    /// Whether a request would get a connection without waiting for another one.
+    pub(crate) fn has_free_permit(&self) -> bool {
+        self.permits.available_permits() > 0
+    }
+
+    /// Makes sure that there is an idle connection, so that the next request can leave immediately.
+    pub(crate) async fn connect_ahead(&self, deadline: Instant) -> Result<(), Failure> {
+        let connection = match self.take_idle() {
+            Some(idle) => idle,
+            None => self.connect(deadline).await?,
+        };
+        self.keep(connection);
+        Ok(())
     }
 
     /// Sends `request` on a new connection and returns when the headers of the response have arrived.
@@ -163,7 +197,7 @@ impl Transport {
     }
 
     /// Reads the body of `response` before `deadline`.
-    async fn read_whole(
+    pub(crate) async fn read_whole(
         &self,
         response: Response<Incoming>,
         deadline: Instant,
@@ -186,7 +220,9 @@ impl Transport {
         match timeout(deadline.since(Instant::now()), limited).await {
             Ok(Ok(collected)) => Ok(collected.to_bytes()),
             Ok(Err(error)) => Err(match error.downcast::<hyper::Error>() {
-                Ok(source) => Failure::Lost { endpoint: self.endpoint.clone(), source: *source },
+                Ok(source) => {
+                    Failure::Lost { endpoint: self.endpoint.clone(), source: source.into() }
+                }
                 Err(other) => {
                     debug_assert!(other.is::<LengthLimitError>(), "a body fails in two ways only");
                     let what = format!("it is longer than {RESPONSE_BYTES_MAX} bytes");
@@ -198,7 +234,7 @@ impl Transport {
     }
 
     /// Sends on an idle connection if one still works, otherwise on a new one.
-    async fn send_pooled(
+    pub(crate) async fn send_pooled(
         &self,
         mut request: Request<Full<Bytes>>,
         deadline: Instant,
@@ -237,12 +273,12 @@ impl Transport {
             Ok(Ok(response)) => Ok((connection, response)),
             Ok(Err((Some(request), source))) => Err(SendError {
                 request: Some(Box::new(request)),
-                failure: Failure::NotSent { endpoint, source },
+                failure: Failure::NotSent { endpoint, source: source.into() },
             }),
             Ok(Err((None, source))) => {
                 let failure = match refused_certificate(&source) {
                     Some(source) => Failure::Unreachable { endpoint, source },
-                    None => Failure::Lost { endpoint, source },
+                    None => Failure::Lost { endpoint, source: source.into() },
                 };
                 Err(SendError { request: None, failure })
             }
@@ -262,9 +298,11 @@ impl Transport {
                 unreachable(io::Error::new(io::ErrorKind::TimedOut, text))
             })?
             .map_err(unreachable)?;
-        let (connection, driver) = http1::handshake(TokioIo::new(stream))
-            .await
-            .map_err(|source| Failure::NotSent { endpoint: self.endpoint.clone(), source })?;
+        let (connection, driver) =
+            http1::handshake(TokioIo::new(stream)).await.map_err(|source| Failure::NotSent {
+                endpoint: self.endpoint.clone(),
+                source: source.into(),
+            })?;
         let endpoint = self.endpoint.clone();
         spawn(async move {
             // Callers that wait for a response get the error as well; this is only for the log.
@@ -282,14 +320,18 @@ impl Transport {
         idle.pop().map(|kept| kept.connection)
     }
 
-    fn keep(&self, connection: Connection) {
+    pub(crate) fn keep(&self, connection: Connection) {
         if !connection.is_closed() {
             // The permits limit the number of idle connections: each was in use with a permit.
             self.idle.lock().push(IdleConnection { connection, since: Instant::now() });
         }
     }
 
-    fn timed_out(&self, waited: Duration) -> Failure {
+    pub(crate) fn busy(&self, waited: Duration) -> Failure {
+        Failure::Busy { endpoint: self.endpoint.clone(), waited }
+    }
+
+    pub(crate) fn timed_out(&self, waited: Duration) -> Failure {
         Failure::TimedOut { endpoint: self.endpoint.clone(), waited }
     }
 }

@@ -7,6 +7,10 @@ use mainstay_kv_types::Origin;
 use mainstay_world::random_bytes;
 use parking_lot::Mutex;
 
+/// How far one of the client's own sessions may be ahead of its lowest awaited number; the cluster
+/// keeps 1,024 outcomes for each session.
+const WINDOW: u64 = 1_000;
+
 /// The id of a session and the state of its numbering, shared by clones.
 #[derive(Debug, Clone)]
 pub(crate) struct SessionSequencer {
@@ -26,10 +30,45 @@ impl SessionSequencer {
     }
 
     /// The next number, unless it is `window` or more above the lowest awaited one.
-    pub(crate) fn take_within(&self, window: u64) -> Option<InFlightSequenceGuard> {
+    fn take_within(&self, window: u64) -> Option<InFlightSequenceGuard> {
         let mut numbers = self.numbers.lock();
         let lowest = numbers.awaited.first().copied().unwrap_or(numbers.last + 1);
         (numbers.last + 1 - lowest < window).then(|| numbers.take(self))
+    }
+}
+
+/// The sessions that a client opens by itself: one more whenever all have too many writes in
+/// flight.
+#[derive(Debug, Default)]
+pub(crate) struct OwnSessions {
+    sequencers: Mutex<Vec<SessionSequencer>>,
+    /// Held while one is opened.
+    pub(crate) opening: tokio::sync::Mutex<()>,
+}
+
+impl OwnSessions {
+    /// The next number of the first session that has room.
+    pub(crate) fn take(&self) -> Option<InFlightSequenceGuard> {
+        self.sequencers.lock().iter().find_map(|sequencer| sequencer.take_within(WINDOW))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.sequencers.lock().len()
+    }
+
+    /// Adds a new session, and returns its first number.
+    pub(crate) fn add(&self, sequencer: SessionSequencer) -> InFlightSequenceGuard {
+        let first = sequencer.take();
+        self.sequencers.lock().push(sequencer);
+        first
+    }
+
+    /// Discards the ended session of `number`, and those after it, which are used even less.
+    pub(crate) fn forget(&self, number: &InFlightSequenceGuard) {
+        let mut sequencers = self.sequencers.lock();
+        if let Some(at) = sequencers.iter().position(|it| it.session == number.sequencer.session) {
+            sequencers.truncate(at);
+        }
     }
 }
 

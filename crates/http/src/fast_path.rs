@@ -1,8 +1,4 @@
 //! `GET`, `PUT` and `DELETE` of one key, which are nearly all of the traffic.
-//!
-//! An unconditional write is a single command. A conditional one is a transaction that compares and
-//! writes, or reads the key if the condition fails, to report its state. The header
-//! `Mainstay-If-Lock` is a further condition.
 
 mod conditional_requests;
 
@@ -15,17 +11,15 @@ use http::{
 };
 use http_body::Body as _;
 use mainstay_admin::Problem;
-use mainstay_api::{Deleted, ErrorCode, Written};
-use mainstay_kv::{
-    Compare, Delete, KeyRange, KeyValue, Operand, Operation, OperationOutcome, Put, RangeQuery,
-    Relation, Txn,
-};
+use mainstay_api::ErrorCode;
+use mainstay_kv::KeyValue;
 use mainstay_service::{Access, Consistency, LockGuard, Priority, RequestContext};
 use mainstay_world::BoxFuture;
 use serde::Deserialize;
 
-use self::conditional_requests::{IfNoneMatchRevisions, WritePrecondition};
+use self::conditional_requests::IfNoneMatchRevisions;
 use crate::{
+    key_writes::{self, Conditions, WritePrecondition},
     request::{
         RequestInfo,
         conditions::Honours,
@@ -132,18 +126,18 @@ pub(crate) fn respond<'a>(
         Method::PUT => {
             let PutQuery { key_base64, lease } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
-            Box::pin(put(state, context, key, lease, Conditions::of(&head.headers, guard)?, body))
+            Box::pin(put(state, context, key, lease, conditions(&head.headers, guard)?, body))
         }
         Method::GET | Method::HEAD => {
             let GetQuery { key_base64, revision, consistency } = query::parse(&head)?;
             let (key, revision) = (key(raw_key, key_base64)?, revision.unwrap_or_default());
             let known = IfNoneMatchRevisions::of_read(&head.headers)?;
-            Box::pin(get(state, context, consistency.into(), key, revision, known))
+            Box::pin(get(state, context, query::consistency(consistency), key, revision, known))
         }
         Method::DELETE => {
             let DeleteQuery { key_base64 } = query::parse(&head)?;
             let key = key(raw_key, key_base64)?;
-            Box::pin(delete(state, context, key, Conditions::of(&head.headers, guard)?))
+            Box::pin(delete(state, context, key, conditions(&head.headers, guard)?))
         }
         Method::OPTIONS => Box::pin(ready(Ok(response::options(state.headers.now(), ALLOW)))),
         ref other => return Err(Problem::method_not_allowed(other, ALLOW)),
@@ -249,20 +243,9 @@ async fn put(
         context.connection.as_ref(),
     );
     let value = value.await.map_err(|problem| problem.of_setting("value_bytes_max"))?;
-    let put = Put { key, value: Some(value), lease: Some(lease), want_previous: false };
-    let (revision, created, repeated) = match conditions {
-        None => {
-            let written = state.service.put(&context, put).await?;
-            (written.revision, written.outcome.created, written.repeated)
-        }
-        Some(conditions) => {
-            let writing = conditions.run(state, &context, put.key.clone(), Operation::Put(put));
-            let (revision, outcome, repeated) = Box::pin(writing).await?;
-            (revision, matches!(outcome, OperationOutcome::Put(put) if put.created), repeated)
-        }
-    };
-    let content = Written { revision, created };
-    Ok(response::repeated(response::json(state.headers.at(revision), &content), repeated))
+    let (content, repeated) =
+        key_writes::put(&state.service, &context, (key, value), lease, conditions).await?;
+    Ok(response::repeated(response::json(state.headers.at(content.revision), &content), repeated))
 }
 
 async fn delete(
@@ -271,110 +254,13 @@ async fn delete(
     key: Bytes,
     conditions: Option<Conditions>,
 ) -> HandlerResult {
-    let delete = Delete { range: KeyRange::key(key), want_previous: false };
-    let (revision, deleted, repeated) = match conditions {
-        None => {
-            let written = state.service.delete(&context, delete).await?;
-            (written.revision, written.outcome.deleted, written.repeated)
-        }
-        Some(conditions) => {
-            let key = delete.range.start.clone();
-            let writing = conditions.run(state, &context, key, Operation::Delete(delete));
-            let (revision, outcome, repeated) = Box::pin(writing).await?;
-            let has_deleted = matches!(outcome, OperationOutcome::Deleted(it) if it.deleted > 0);
-            (revision, has_deleted.into(), repeated)
-        }
-    };
-    let content = Deleted { deleted, revision };
-    Ok(response::repeated(response::json(state.headers.at(revision), &content), repeated))
+    let (content, repeated) = key_writes::delete(&state.service, &context, key, conditions).await?;
+    Ok(response::repeated(response::json(state.headers.at(content.revision), &content), repeated))
 }
 
-/// What has to hold for a write; at least one of the two.
-struct Conditions {
-    of_key: Option<WritePrecondition>,
+fn conditions(
+    headers: &HeaderMap,
     guard: Option<Box<LockGuard>>,
-}
-
-impl Conditions {
-    fn of(headers: &HeaderMap, guard: Option<Box<LockGuard>>) -> Result<Option<Self>, Problem> {
-        let of_key = WritePrecondition::of_write(headers)?;
-        Ok((of_key.is_some() || guard.is_some()).then_some(Self { of_key, guard }))
-    }
-
-    /// Runs `operation` on `key` if they hold. Returns the revision, the outcome, and whether that
-    /// is repeated.
-    async fn run(
-        self,
-        state: &AppState,
-        context: &RequestContext,
-        key: Bytes,
-        operation: Operation,
-    ) -> Result<(u64, OperationOutcome, bool), Problem> {
-        let txn = match self.of_key {
-            Some(condition) => conditional(condition, key, operation),
-            None => Txn { compares: Vec::new(), success: vec![operation], failure: Vec::new() },
-        };
-        let (service, consistency) = (&state.service, Consistency::Linearizable);
-        let mut done = match &self.guard {
-            None => service.txn(context, consistency, txn).await?,
-            Some(guard) => service.guarded_txn(context, consistency, guard, txn).await?,
-        };
-        match (done.outcome.operations.pop(), self.of_key) {
-            (Some(outcome), _) if done.outcome.succeeded => {
-                Ok((done.revision, outcome, done.repeated))
-            }
-            (found, Some(condition)) => {
-                Err(condition_failed(condition, found).repeated(done.repeated))
-            }
-            (_, None) => {
-                Err(Problem::outcome_unknown("the leader returned no outcome of the write"))
-            }
-        }
-    }
-}
-
-/// A transaction that runs `operation` if the condition holds, and otherwise reads the key.
-fn conditional(condition: WritePrecondition, key: Bytes, operation: Operation) -> Txn {
-    let (relation, operand) = match condition {
-        // Revisions never exceed the range of the operand.
-        WritePrecondition::ModRevision(revision) => {
-            (Relation::Equal, Operand::ModRevision(i64::try_from(revision).unwrap_or(i64::MAX)))
-        }
-        WritePrecondition::Exists => (Relation::Greater, Operand::Version(0)),
-        WritePrecondition::Absent => (Relation::Equal, Operand::Version(0)),
-    };
-    Txn {
-        compares: vec![Compare { range: KeyRange::key(key.clone()), relation, operand }],
-        success: vec![operation],
-        failure: vec![Operation::Range(RangeQuery {
-            keys_only: true,
-            ..RangeQuery::new(KeyRange::key(key))
-        })],
-    }
-}
-
-/// The error of a failed condition; `found` is the result of the failure branch.
-fn condition_failed(condition: WritePrecondition, found: Option<OperationOutcome>) -> Problem {
-    let found: Option<KeyValue> = match found {
-        Some(OperationOutcome::Range(answer)) => answer.pairs.into_iter().next(),
-        _ => None,
-    };
-    if condition == WritePrecondition::Absent {
-        let since = found.map_or(0, |pair| pair.create_revision);
-        let detail = format!("the key exists since revision {since}; nothing was written");
-        return Problem::new(
-            StatusCode::CONFLICT,
-            ErrorCode::Exists,
-            "The key already exists",
-            detail,
-        );
-    }
-    let detail = match found {
-        Some(pair) => {
-            format!("the key is at revision {}; nothing was written", pair.mod_revision)
-        }
-        None => "the key does not exist; nothing was written".to_owned(),
-    };
-    let title = "The condition does not hold";
-    Problem::new(StatusCode::PRECONDITION_FAILED, ErrorCode::CompareFailed, title, detail)
+) -> Result<Option<Conditions>, Problem> {
+    Ok(Conditions::new(WritePrecondition::of_write(headers)?, guard))
 }

@@ -14,6 +14,7 @@
 //! | `routes` | declares each route once, with a handler that parses, calls and responds |
 //! | `router` | makes the axum router and the OpenAPI document of those declarations |
 //! | `request` | strict extractors, and the checks for misplaced input and for retries |
+//! | `key_writes` | puts and deletions of one key, for the fast path and for batches |
 //! | `request_body` | reads a body within its limit |
 //! | `response` | JSON, problem documents, common headers, and the forms that a request can ask for |
 //!
@@ -27,6 +28,7 @@
 
 mod dispatch;
 mod fast_path;
+mod key_writes;
 mod request;
 mod request_body;
 mod response;

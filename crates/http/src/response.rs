@@ -130,6 +130,15 @@ impl IntoResponse for EventStream {
     }
 }
 
+/// The results of a batch: one JSON document, or a stream with a line for each.
+pub(crate) struct BatchResults(pub(crate) axum::response::Response);
+
+impl IntoResponse for BatchResults {
+    fn into_response(self) -> axum::response::Response {
+        self.0
+    }
+}
+
 /// A response in plain text.
 pub(crate) struct TextResponse(pub(crate) String);
 

@@ -52,6 +52,10 @@ pub(crate) struct SiteDrain {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct NoDrainMarker;
 
+/// Marks the successful response to a batch in which an operation has the status 503.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct UnavailableMarker;
+
 /// When the response to a request drains its connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum DrainRule {
@@ -129,6 +133,7 @@ impl DrainRule {
             Self::IfUnavailable => {
                 let grpc_status = response.headers().get("grpc-status");
                 response.status() == StatusCode::SERVICE_UNAVAILABLE
+                    || response.extensions().get::<UnavailableMarker>().is_some()
                     || grpc_status.is_some_and(|code| code == GRPC_UNAVAILABLE)
             }
         }

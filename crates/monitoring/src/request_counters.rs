@@ -82,11 +82,18 @@ impl RouteCounts {
     /// Counts a served request by its response.
     pub fn count<B>(&self, method: &Method, response: &Response<B>, took: Duration) {
         let status = response.status();
-        if status.is_server_error() && response.extensions().get::<PlannedRefusal>().is_none() {
+        let is_failure =
+            status.is_server_error() && response.extensions().get::<PlannedRefusal>().is_none();
+        self.count_status(method, status.as_u16(), is_failure, took);
+    }
+
+    /// Counts a request, or an operation of a batch. One that `is_failure` spends the error budget.
+    pub fn count_status(&self, method: &Method, status: u16, is_failure: bool, took: Duration) {
+        if is_failure {
             self.failures.fetch_add(1, Ordering::Relaxed);
         }
         let method = METHODS.iter().position(|name| *name == method.as_str());
-        let status = STATUSES.iter().position(|number| *number == status.as_u16());
+        let status = STATUSES.iter().position(|number| *number == status);
         let method = method.unwrap_or(METHODS.len() - 1);
         let status = status.unwrap_or(STATUSES.len() - 1);
         self.responses[method][status].fetch_add(1, Ordering::Relaxed);

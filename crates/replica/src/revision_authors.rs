@@ -27,8 +27,11 @@ impl RevisionAuthors {
     /// Notes the entry that is applied next, to a store at `revision`.
     pub fn note(&mut self, revision: u64, principal: &str, wall_ms: u64) {
         let (first, second) = (revision + 1, wall_ms / 1_000);
+        // Some processors take hundreds of cycles to compare the bytes of two empty strings.
+        let is_same =
+            |last: &str| last.len() == principal.len() && (last.is_empty() || last == principal);
         let spare = match self.0.back() {
-            Some((_, last)) if last.second == second && last.principal == principal => return,
+            Some((_, last)) if last.second == second && is_same(&last.principal) => return,
             // The entries of the last record wrote nothing.
             Some((from, _)) if *from == first => self.0.pop_back(),
             _ if self.0.len() == RECORDS_MAX => self.0.pop_front(),

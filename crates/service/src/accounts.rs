@@ -129,6 +129,8 @@ pub(crate) struct Account {
     pub(crate) send_turn: Semaphore,
     /// One of its costly writes waits among those of the other clients.
     pub(crate) write_turn: Semaphore,
+    /// One of its groups of renewals waits for room among those of the other clients.
+    pub(crate) keep_alive_turn: Semaphore,
 }
 
 #[derive(Debug, Default)]
@@ -266,6 +268,7 @@ impl Accounts {
                 read_turn: Semaphore::new(1),
                 send_turn: Semaphore::new(1),
                 write_turn: Semaphore::new(1),
+                keep_alive_turn: Semaphore::new(1),
             })
         }))
     }

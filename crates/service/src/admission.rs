@@ -379,6 +379,17 @@ impl AdmissionController {
         Err(self.refuse(throttled))
     }
 
+    /// Refuses a result for a client whose roles will have used up their bytes with the `unsent`
+    /// ones.
+    pub(crate) fn check_bytes_after(
+        &self,
+        account: &Account,
+        unsent: u64,
+    ) -> Result<(), ServiceError> {
+        let exceeded = account.check_bytes_after(unsent).filter(|it| it.wait > THROTTLE_MAX);
+        exceeded.map_or(Ok(()), |throttled| Err(self.refuse(throttled)))
+    }
+
     fn refuse(&self, Throttled { limit, of, wait, .. }: Throttled) -> ServiceError {
         // Rounded up, since clients receive the delay in whole milliseconds.
         self.in_flight.stats.refuse_for(limit, of, wait + Duration::from_micros(999))

@@ -69,6 +69,28 @@ pub(crate) fn allowed(
     }
 }
 
+/// Records a write that was proposed, and whose outcome this node has not learnt.
+pub(crate) fn unknown(
+    operation: &'static str,
+    user: impl Fn() -> String,
+    context: &RequestContext,
+    command: &Command,
+) {
+    if is_write(command) && !enabled!(target: AUDIT_TARGET, Level::DEBUG) {
+        return;
+    }
+    let (client, trace_id) = (context.client, TraceId(&context.trace_id));
+    let subject = match command {
+        Command::Txn(txn) => {
+            Access::Txn(txn).first_key().unwrap_or_default().escape_ascii().to_string()
+        }
+        other => subject(other),
+    };
+    let subject = bounded(&subject, TEXT_BYTES_MAX);
+    // This is the level of administration, which is always enabled if writes are.
+    info!(target: AUDIT_TARGET, operation, user = user(), %client, %trace_id, subject, "outcome unknown");
+}
+
 /// What a write has changed.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Effect {

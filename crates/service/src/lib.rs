@@ -82,6 +82,7 @@ pub use operations::{
     Service,
     admin::AuditEntry,
     authorized::Authorized,
+    keys::txn_bytes,
     large_txn::ChunkedTxnResult,
     usage::{ChangeSummary, PrefixSpace, SpaceReport},
 };

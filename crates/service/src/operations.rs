@@ -4,7 +4,7 @@
 pub(crate) mod admin;
 pub(crate) mod authorized;
 pub(crate) mod facts;
-mod keys;
+pub(crate) mod keys;
 pub(crate) mod large_txn;
 mod leases;
 pub(crate) mod locks;

@@ -40,7 +40,7 @@ pub struct WriteResult<T> {
 
 impl<T> WriteResult<T> {
     /// The same write with another outcome.
-    pub(crate) const fn with<U: Copy>(&self, outcome: U) -> WriteResult<U> {
+    pub(crate) const fn with<U>(&self, outcome: U) -> WriteResult<U> {
         WriteResult {
             outcome,
             revision: self.revision,

@@ -1,5 +1,6 @@
 //! Tests of what clients of the native API and of the etcd API can rely on.
 
+mod batches;
 pub(crate) mod curl;
 pub(crate) mod enforced_settings;
 pub(crate) mod etcd;

@@ -3,9 +3,11 @@
 
 use std::{assert_matches, sync::Arc, time::Duration};
 
+use bytes::Bytes;
+use futures_util::future::try_join_all;
 use mainstay_client::{
-    Client, ClientOptions, Condition, DeleteRequest, Endpoint, ErrorCode, LockRequest, PageRequest,
-    PutRequest, QueueError, TxnRequest,
+    Client, ClientOptions, Condition, Consistency, DeleteRequest, Endpoint, ErrorCode, GetRequest,
+    LockRequest, PageRequest, PutRequest, QueueError, TxnRequest,
     command::{Delete, KeyRange, Operation, Txn},
 };
 use mainstay_tests::{Cluster, WAIT_TIMEOUT, until};
@@ -77,6 +79,65 @@ async fn a_holder_learns_that_its_key_was_deleted_and_a_free_lock_needs_no_patie
     client.delete(DeleteRequest::new(lock.key().clone())).await.expect("is deleted");
     tokio::time::timeout(WAIT_TIMEOUT, lock.lost()).await.expect("it is told");
     assert!(!lock.is_sure());
+}
+
+#[tokio::test]
+async fn concurrent_calls_share_requests_and_get_the_results_that_they_would_get_alone() {
+    let cluster = Cluster::one(PROGRAM).await;
+    let client = client(endpoints(&cluster));
+    // More than one session has room for.
+    let key = |number: usize| Bytes::from([b"\xff\x00", number.to_string().as_bytes()].concat());
+    let value = |number: usize| {
+        Bytes::from(vec![b'v'; if number % 500 == 7 { 100_000 } else { number % 9 }])
+    };
+    let puts = (0..1_200).map(|number| client.put(PutRequest::new(key(number), value(number))));
+    let written = try_join_all(puts).await.expect("all are written");
+    let gets = (0..1_201).map(|number| client.get(GetRequest::new(key(number))));
+    let mut found = try_join_all(gets).await.expect("all are read");
+    assert_eq!(found.pop().expect("a result").value, None);
+    for (number, (written, found)) in written.iter().zip(found).enumerate() {
+        let pair = found.value.expect("it exists");
+        assert_eq!(
+            (pair.value, pair.version, pair.mod_revision),
+            (value(number), 1, written.value.revision)
+        );
+        assert_eq!(
+            (written.header.revision, found.header.member_id),
+            (pair.mod_revision, written.header.member_id)
+        );
+    }
+
+    let lease = client.lease_grant(600_000, 0).await.expect("is granted").value;
+    let (guarded, deletion) = (
+        client.guarded_by(b"jobs", 2),
+        Delete { range: KeyRange::key(key(2)), want_previous: true },
+    );
+    let txn = Txn {
+        compares: Vec::new(),
+        success: vec![Operation::Delete(deletion)],
+        failure: Vec::new(),
+    };
+    let (_alone, exists, deleted, unguarded, ran, stale, _alone_too, renewed, ended) = tokio::join!(
+        client.get("first"),
+        client
+            .put(PutRequest { condition: Some(Condition::Absent), ..PutRequest::new(key(0), "") }),
+        client.delete(DeleteRequest::new(key(1))),
+        guarded.delete(DeleteRequest::new(key(3))),
+        client.txn(TxnRequest::new(txn)),
+        client.get(GetRequest { consistency: Consistency::Stale, ..GetRequest::new(key(4)) }),
+        client.lease_keep_alive(lease.id),
+        client.lease_keep_alive(lease.id),
+        client.lease_keep_alive(7),
+    );
+    assert_matches!(exists, Err(it) if it.has_code(ErrorCode::Exists));
+    assert_matches!(deleted, Ok(it) if it.value.deleted == 1);
+    assert_matches!(unguarded, Err(it) if it.has_code(ErrorCode::LockNotHeld));
+    assert_matches!(ran, Ok(it) if it.value.outcome.operations.len() == 1);
+    assert_matches!(stale, Ok(it) if it.header.staleness.is_some());
+    assert_matches!(renewed, Ok(it) if it.value == lease);
+    assert_matches!(ended, Err(it) if it.has_code(ErrorCode::LeaseNotFound));
+    let metrics = cluster[0].client().request("GET", "/metrics").response().await.text();
+    assert!(metrics.contains(r#"route="/v1/batch",method="POST",status="200""#), "{metrics}");
 }
 
 /// The empty name does not fit into a path, so it goes into the query.

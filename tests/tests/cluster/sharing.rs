@@ -1,5 +1,6 @@
 //! Several teams on one cluster: what each uses, its limits, and who has changed what.
 
+mod batches;
 mod commands;
 mod isolation;
 mod limits;

@@ -1,17 +1,27 @@
 //! Decoding of base64 in the variants that common tools produce.
 
+use std::sync::LazyLock;
+
 use base64::{
     Engine as _,
-    alphabet::{STANDARD, URL_SAFE},
-    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig, general_purpose},
+    alphabet::URL_SAFE,
+    engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig},
 };
 
-const ANY_PADDING: GeneralPurposeConfig = GeneralPurposeConfig::new()
-    .with_decode_padding_mode(DecodePaddingMode::Indifferent)
-    .with_encode_padding(false);
-const ANY_STANDARD: GeneralPurpose = GeneralPurpose::new(&STANDARD, ANY_PADDING);
+const ANY_PADDING: GeneralPurposeConfig =
+    GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent);
+
+/// The standard alphabet, with the processor's vector instructions where the library has them.
+#[cfg(any(target_arch = "x86_64", target_arch = "aarch64"))]
+pub(super) static ANY_STANDARD: LazyLock<base64::engine::Simd> =
+    LazyLock::new(|| base64::engine::Simd::standard(ANY_PADDING));
+#[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+pub(super) static ANY_STANDARD: LazyLock<GeneralPurpose> =
+    LazyLock::new(|| GeneralPurpose::new(&base64::alphabet::STANDARD, ANY_PADDING));
+
 /// Base64 for URLs, without padding.
-pub const FOR_URLS: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, ANY_PADDING);
+pub const FOR_URLS: GeneralPurpose =
+    GeneralPurpose::new(&URL_SAFE, ANY_PADDING.with_encode_padding(false));
 
 /// Decodes either alphabet, with or without padding, and with the line breaks that the tool
 /// `base64` inserts.
@@ -39,7 +49,7 @@ pub fn may_be_plain_text(key: &[u8]) -> bool {
 /// ends with padding or a line end.
 #[must_use]
 pub fn encode_key(key: &[u8]) -> String {
-    let mut encoded = general_purpose::STANDARD.encode(key);
+    let mut encoded = ANY_STANDARD.encode(key);
     if !encoded.ends_with('=') && may_be_plain_text(key) {
         encoded.push('\n');
     }

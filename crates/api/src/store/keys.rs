@@ -6,6 +6,25 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::{As, Base64, Decimal, encoding_of_remote};
 
+/// The required consistency of a read.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(extend("type" = "string", "enum" = ["linearizable", "stale"]), transform = without_variants))]
+#[serde(rename_all = "snake_case")]
+pub enum Consistency {
+    /// The result includes every write that was acknowledged before the request.
+    #[default]
+    Linearizable,
+    /// The result comes from the responding node's store; the response states how old it may be.
+    Stale,
+}
+
+/// Generators of clients need a plain list of words, not a schema for each.
+#[cfg(feature = "schema")]
+fn without_variants(schema: &mut schemars::Schema) {
+    schema.remove("oneOf");
+}
+
 /// The result of a put.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Put"))]

@@ -13,7 +13,7 @@ use serde::{
 use serde_json::Value;
 
 use crate::{
-    encoding::{As, Base64, Decimal, KeyBase64 as KeyEncoding, lenient_base64},
+    encoding::{As, Base64, Decimal, KeyBase64 as KeyEncoding, is_zero, lenient_base64},
     store::text_fields::{MalformedTxn, base64_or_text, object_with_range},
 };
 
@@ -213,11 +213,6 @@ object_with_range! {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         count_only: bool,
     }
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes fields by reference")]
-const fn is_zero(number: &u64) -> bool {
-    *number == 0
 }
 
 impl TxnForm {

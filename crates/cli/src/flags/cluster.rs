@@ -111,7 +111,7 @@ impl ClusterArguments {
         }
         let options =
             ClientOptions { timeout: self.timeout, ..ClientOptions::new(self.endpoints()) };
-        Ok(Client::new(self.net()?, options))
+        Ok(Client::new(self.net()?, options).with_batches(false))
     }
 }
 

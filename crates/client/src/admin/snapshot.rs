@@ -12,13 +12,15 @@ use hyper::body::Incoming;
 use mainstay_api::TookEffect;
 use mainstay_world::{Instant, timeout};
 
+use mainstay_api::Consistency;
+
 use crate::{
     client::Client,
     endpoint::Endpoint,
+    error::refusal,
     error::{CallError, Failure},
-    kv::keys::Consistency,
     response::ResponseMetadata,
-    retry::{Call, refusal},
+    retry::Call,
     transport::Transport,
 };
 
@@ -94,7 +96,10 @@ impl SnapshotStream {
                     }
                 }
                 Ok(Some(Err(source))) => {
-                    return Err(failed(Failure::Lost { endpoint: endpoint(), source }));
+                    return Err(failed(Failure::Lost {
+                        endpoint: endpoint(),
+                        source: source.into(),
+                    }));
                 }
                 Err(_elapsed) => {
                     let waited = SILENCE_MAX;

@@ -7,14 +7,16 @@ use http::{
     HeaderValue, Method, StatusCode,
     header::{CACHE_CONTROL, IF_MATCH, IF_NONE_MATCH},
 };
-use mainstay_api::{Deleted, ErrorCode, Page, Written};
+use mainstay_api::{
+    BatchDelete, BatchGet, BatchOperation, BatchPut, Consistency, Deleted, ErrorCode, Page, Written,
+};
 use mainstay_kv_types::{Origin, query::KeyValue};
 
 use crate::{
     client::Client,
-    error::CallError,
+    error::{CallError, Failure, refusal},
     response::{Response, ResponseMetadata},
-    retry::{Call, malformed, unsendable},
+    retry::{BATCHED_BYTES_MAX, Call, Reply, decode_result, malformed, unsendable},
     transport::RawResponse,
 };
 
@@ -23,16 +25,6 @@ const KEYS: &str = "/v1/kv/";
 
 /// The longest key that is sent: in base64 it fits into the 64 KiB of the head of a request.
 const KEY_BYTES_MAX: usize = 44 * 1024;
-
-/// The required consistency of a read.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub enum Consistency {
-    /// The result includes every write that was acknowledged before the request.
-    #[default]
-    Linearizable,
-    /// The result comes from the responding node's store; the response states how old it may be.
-    Stale,
-}
 
 /// A request to read one key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -154,11 +146,19 @@ impl Client {
         fallback: Option<Duration>,
     ) -> Result<Response<Option<KeyValue>>, CallError> {
         let call = Call::read(KEYS).for_key(&request.key)?.number("revision", request.revision);
-        let call = call
+        let mut call = call
             .consistency(request.consistency)
             .or_stale(fallback)
             .accepting(StatusCode::NOT_FOUND);
-        let response = self.call(&call).await?;
+        call.allow_batch(request.key.len(), || fallback.is_none().then(|| request.to_operation()));
+        let response = match self.call_in_batch(&call, self.deadline()).await? {
+            Reply::Alone(response) => response,
+            Reply::Batched(endpoint, response) => {
+                return decode_result(&call, endpoint, response, |_revision, it| {
+                    Some(it.get?.pair)
+                });
+            }
+        };
         let header = ResponseMetadata::from_headers(&response.headers);
         if response.status == StatusCode::NOT_FOUND {
             return absent(&call, response).map(|()| Response { value: None, header });
@@ -177,13 +177,19 @@ impl Client {
     pub async fn put(&self, request: PutRequest) -> Result<Response<Written>, CallError> {
         let call = Call::write(Method::PUT, KEYS).for_key(&request.key)?;
         let call = call.number("lease", (request.lease != 0).then_some(request.lease));
-        let mut call = self.guard(call).body(request.value);
+        let mut call = self.guard(call).body(request.value.clone());
         call = match request.condition {
             Some(Condition::ModRevision(revision)) => call.header(IF_MATCH, entity_tag(revision)),
             Some(Condition::Absent) => call.header(IF_NONE_MATCH, HeaderValue::from_static("*")),
             None => call,
         };
-        self.write_json(call, &request.origin).await
+        call.allow_batch(request.key.len() + request.value.len(), || {
+            self.guard_operation(request.to_operation())
+        });
+        self.write_json(call, &request.origin, |revision, result| {
+            Some(Written { revision, created: result.put?.created })
+        })
+        .await
     }
 
     /// Deletes a key; a missing key is not an error.
@@ -199,7 +205,11 @@ impl Client {
         if let Some(revision) = request.if_mod_revision {
             call = call.header(IF_MATCH, entity_tag(revision));
         }
-        self.write_json(call, &request.origin).await
+        call.allow_batch(request.key.len(), || self.guard_operation(request.to_operation()));
+        self.write_json(call, &request.origin, |revision, result| {
+            Some(Deleted { revision, deleted: result.delete?.deleted })
+        })
+        .await
     }
 
     /// Reads one page of keys.
@@ -262,6 +272,21 @@ impl Pages {
 }
 
 impl PutRequest {
+    fn to_operation(&self) -> BatchOperation {
+        let put = BatchPut {
+            key: Some(self.key.clone().into()),
+            value: Some(self.value.clone()),
+            lease: self.lease,
+            if_mod_revision: match self.condition {
+                Some(Condition::ModRevision(revision)) => Some(revision),
+                Some(Condition::Absent) | None => None,
+            },
+            if_absent: self.condition == Some(Condition::Absent),
+            ..BatchPut::default()
+        };
+        BatchOperation { put: Some(put.into()), ..BatchOperation::default() }
+    }
+
     /// An unconditional put without a lease.
     #[must_use]
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
@@ -276,6 +301,14 @@ impl PutRequest {
 }
 
 impl GetRequest {
+    fn to_operation(&self) -> BatchOperation {
+        // A larger value is read again, with a request of its own.
+        let (key, value_bytes_max) = (Some(self.key.clone().into()), Some(BATCHED_BYTES_MAX));
+        let get = BatchGet { key, key_text: None, revision: self.revision, value_bytes_max };
+        let consistency = Some(self.consistency).filter(|it| *it != Consistency::default());
+        BatchOperation { get: Some(get.into()), consistency, ..BatchOperation::default() }
+    }
+
     /// A linearizable read of the present value.
     #[must_use]
     pub fn new(key: impl Into<Bytes>) -> Self {
@@ -290,6 +323,12 @@ impl From<&str> for GetRequest {
 }
 
 impl DeleteRequest {
+    fn to_operation(&self) -> BatchOperation {
+        let (key, if_mod_revision) = (Some(self.key.clone().into()), self.if_mod_revision);
+        let delete = BatchDelete { key, key_text: None, if_mod_revision };
+        BatchOperation { delete: Some(delete.into()), ..BatchOperation::default() }
+    }
+
     /// An unconditional delete.
     #[must_use]
     pub fn new(key: impl Into<Bytes>) -> Self {
@@ -330,8 +369,8 @@ fn entity_tag(revision: u64) -> HeaderValue {
 
 /// Checks that a 404 response means a missing key, not an unknown route.
 fn absent(call: &Call, response: RawResponse) -> Result<(), CallError> {
-    match crate::retry::refusal(&response.endpoint, response.status, &response.body) {
-        crate::error::Failure::Refused(problem) if problem.code() == ErrorCode::NotFound => Ok(()),
+    match refusal(&response.endpoint, response.status, &response.body) {
+        Failure::Refused(problem) if problem.code() == ErrorCode::NotFound => Ok(()),
         failure => Err(malformed(call, response.endpoint, failure.to_string())),
     }
 }

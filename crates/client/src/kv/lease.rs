@@ -4,7 +4,10 @@
 //! response is lost. For automatic renewal see [`Client::keep_lease`].
 
 use http::Method;
-use mainstay_api::{Deleted, GrantRequest, Lease, LeaseGranted, Leases, LeasesRevoked};
+use mainstay_api::{
+    BatchKeepAlive, BatchOperation, Deleted, GrantRequest, Lease, LeaseGranted, Leases,
+    LeasesRevoked,
+};
 
 use crate::{
     client::Client, error::CallError, response::Response, retry::Call, write_origin::fresh_key,
@@ -31,8 +34,10 @@ impl Client {
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
     pub async fn lease_keep_alive(&self, id: u64) -> Result<Response<LeaseGranted>, CallError> {
         let path = format!("/v1/leases/{id}/keep-alive");
-        let call = Call::write(Method::POST, path).repeatable();
-        self.call_json(&call).await
+        let mut call = Call::write(Method::POST, path).repeatable();
+        let keep_alive = Some(BatchKeepAlive { id });
+        call.allow_batch(0, || Some(BatchOperation { keep_alive, ..BatchOperation::default() }));
+        self.call_json_in_batch(&call, self.deadline(), |_revision, result| result.keep_alive).await
     }
 
     /// Ends a lease and deletes its keys.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
-use mainstay_api::{LockList, LockStatus};
+use mainstay_api::{BatchOperation, LockList, LockStatus};
 use mainstay_world::whole_ms;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
@@ -31,6 +31,15 @@ impl Client {
     pub(crate) fn guard(&self, call: Call) -> Call {
         let call = call.flag("dry_run", self.is_dry_run);
         self.if_lock.iter().fold(call, |call, guard| call.header(IF_LOCK, guard.clone()))
+    }
+
+    /// The same for the write as an operation of a batch; `None` for a dry run.
+    pub(crate) fn guard_operation(&self, operation: BatchOperation) -> Option<BatchOperation> {
+        let if_lock = self
+            .if_lock
+            .as_ref()
+            .map(|guard| String::from_utf8_lossy(guard.as_bytes()).into_owned());
+        (!self.is_dry_run).then_some(BatchOperation { if_lock, ..operation })
     }
 
     /// Who holds the lock `name`, and how many wait for it.

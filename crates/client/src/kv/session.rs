@@ -11,7 +11,9 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{Deleted, ErrorCode, SessionOpened, TookEffect, TxnResponse, Written};
+use mainstay_api::{
+    BatchResult, Deleted, ErrorCode, SessionOpened, TookEffect, TxnResponse, Written,
+};
 use mainstay_kv_types::Origin;
 use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
@@ -25,12 +27,11 @@ use crate::{
     },
     response::Response,
     retry::Call,
-    write_origin::{SessionSequencer, fresh_key},
+    write_origin::{InFlightSequenceGuard, SessionSequencer, fresh_key},
 };
 
-/// How far the client's own session may be ahead of the lowest awaited number; the cluster keeps
-/// 1,024 outcomes for each session.
-const WINDOW: u64 = 1_000;
+/// The most sessions that a client opens by itself.
+const OWN_SESSIONS_MAX: usize = 16;
 
 /// A session for numbered writes. Clones are cheap and share the numbering.
 #[derive(Debug, Clone)]
@@ -63,59 +64,56 @@ impl Client {
     /// Executes a write with `origin`, or with the next number of the client's own session.
     pub(crate) async fn write_json<T: DeserializeOwned>(
         &self,
-        call: Call,
+        mut call: Call,
         origin: &Origin,
+        of_result: fn(u64, BatchResult) -> Option<T>,
     ) -> Result<Response<T>, CallError> {
         // Opening a session, if necessary, and the write share one deadline.
         let deadline = self.deadline();
         if *origin != Origin::Unnumbered || !self.options().sessions {
-            return self.call_json_until(&call.origin(origin)?, deadline).await;
+            call.set_origin(origin.clone())?;
+            return self.call_json_in_batch(&call, deadline, of_result).await;
         }
-        for is_last in [false, true] {
-            let sequencer = self.sequencer(deadline).await?;
-            let Some(number) = sequencer.take_within(WINDOW) else {
-                // Too many writes are in flight for a further number, so use an idempotency key.
-                return self.call_json_until(&call.origin(&fresh_key())?, deadline).await;
+        let mut is_last = false;
+        loop {
+            let number = match self.shared.sessions.take() {
+                Some(number) => Some(number),
+                None => Box::pin(self.number_in_new_session(deadline)).await?,
             };
-            let numbered = call.clone().origin(&number.origin())?;
-            match self.call_json_until(&numbered, deadline).await {
+            call.set_origin(number.as_ref().map_or_else(fresh_key, InFlightSequenceGuard::origin))?;
+            match (self.call_json_in_batch(&call, deadline, of_result).await, number) {
                 // The session ended after its time to live without a write. The write had no
                 // effect: use a new session.
-                Err(error) if has_ended(&error) && !is_last => self.forget(&sequencer).await,
-                outcome => return outcome,
+                (Err(error), Some(number)) if has_ended(&error) && !is_last => {
+                    self.shared.sessions.forget(&number);
+                    is_last = true;
+                }
+                (outcome, _number) => return outcome,
             }
         }
-        unreachable!("the last attempt returns")
     }
 
-    /// The client's own session. The first write that needs it opens it; others wait, each until
-    /// its own deadline.
-    async fn sequencer(&self, deadline: Instant) -> Result<SessionSequencer, CallError> {
-        let started = Instant::now();
-        let locked = timeout(deadline.since(started), self.shared.sequencer.lock()).await;
-        let Some(mut own) = locked.ok().filter(|_own| Instant::now() < deadline) else {
+    /// A number in a further session; `None` if there can be no further one. The first write that
+    /// needs it opens it; others wait, each until its own deadline.
+    async fn number_in_new_session(
+        &self,
+        deadline: Instant,
+    ) -> Result<Option<InFlightSequenceGuard>, CallError> {
+        let (sessions, started) = (&self.shared.sessions, Instant::now());
+        let locked = timeout(deadline.since(started), sessions.opening.lock()).await;
+        let Some(_opening) = locked.ok().filter(|_opening| Instant::now() < deadline) else {
             let endpoint = self.shared.endpoints.preferred(started).endpoint().clone();
             let failure = Failure::TimedOut { endpoint, waited: started.elapsed() };
             return Err(CallError { took_effect: TookEffect::No, attempts: 0, failure });
         };
-        match &*own {
-            Some(sequencer) => Ok(sequencer.clone()),
-            None => {
-                let opened = self.open_session_until(deadline).await;
-                // The write itself was not sent, whatever happened to the session.
-                let opened =
-                    opened.map_err(|error| CallError { took_effect: TookEffect::No, ..error })?;
-                Ok(own.insert(opened.sequencer).clone())
-            }
+        let number = sessions.take();
+        if number.is_some() || sessions.len() >= OWN_SESSIONS_MAX {
+            return Ok(number);
         }
-    }
-
-    /// Discards an ended session, so that the next write opens a new one.
-    async fn forget(&self, ended: &SessionSequencer) {
-        let mut own = self.shared.sequencer.lock().await;
-        if own.as_ref().is_some_and(|own| own.session == ended.session) {
-            *own = None;
-        }
+        // The write itself was not sent, whatever happened to the session.
+        let opened = self.open_session_until(deadline).await;
+        let opened = opened.map_err(|error| CallError { took_effect: TookEffect::No, ..error })?;
+        Ok(Some(sessions.add(opened.sequencer)))
     }
 }
 

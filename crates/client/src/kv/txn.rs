@@ -1,14 +1,15 @@
 //! Transactions and compaction of the native API.
 
 use http::Method;
-use mainstay_api::{CompactRequest, Compacted, TxnForm, TxnResponse};
+use mainstay_api::{
+    BatchOperation, BatchResult, CompactRequest, Compacted, Consistency, TxnForm, TxnResponse,
+};
 use mainstay_kv_types::{Origin, command::Txn};
 
 use crate::{
     client::Client,
     error::CallError,
     json::to_bytes,
-    kv::keys::Consistency,
     response::Response,
     retry::{Call, unsendable},
     write_origin::fresh_key,
@@ -61,11 +62,23 @@ impl Client {
         json: Vec<u8>,
     ) -> Result<Response<TxnResponse>, CallError> {
         let call = Call::write(Method::POST, "/v1/txn").flag("force", self.is_forced);
-        let call = self.guard(call).consistency(request.consistency).json_text(json);
+        let mut call = self.guard(call).consistency(request.consistency);
+        // The result of a range may be large.
+        call.allow_batch(json.len(), || {
+            let text = str::from_utf8(&json)
+                .ok()
+                .filter(|_text| !self.is_forced && !request.txn.reads_a_range())?;
+            let (txn, consistency) =
+                (Some(serde_json::from_str(text).ok()?), Some(request.consistency));
+            self.guard_operation(BatchOperation { txn, consistency, ..BatchOperation::default() })
+        });
+        let call = call.json_text(json);
+        let of_result =
+            |revision, result: BatchResult| Some(TxnResponse { revision, outcome: result.txn? });
         if request.txn.is_read_only() {
-            self.call_json(&call.reads_only()).await
+            self.call_json_in_batch(&call.reads_only(), self.deadline(), of_result).await
         } else {
-            self.write_json(call, &request.origin).await
+            self.write_json(call, &request.origin, of_result).await
         }
     }
 

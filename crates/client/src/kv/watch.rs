@@ -12,7 +12,9 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, StatusCode, header::ACCEPT};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
-use mainstay_api::{CancelReason, Cancelled, Change, InitialState, StartCompacted, TookEffect};
+use mainstay_api::{
+    CancelReason, Cancelled, Change, Consistency, InitialState, StartCompacted, TookEffect,
+};
 use mainstay_kv_types::{Event, RevisionChanges};
 use mainstay_resilience::Backoff;
 use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
@@ -20,9 +22,10 @@ use mainstay_world::{Instant, random_u64, sleep, timeout, whole_ms};
 use crate::{
     client::Client,
     endpoint::Endpoint,
+    error::refusal,
     error::{CallError, Failure},
-    kv::keys::{Consistency, GetRequest},
-    retry::{Call, refusal},
+    kv::keys::GetRequest,
+    retry::Call,
     transport::{
         Transport,
         sse::{SseMessage, SseParser},
@@ -403,9 +406,10 @@ impl WatchStream {
                 }
                 WatchStep::Nothing
             }
-            Ok(Some(Err(source))) => {
-                WatchStep::Interrupted(Failure::Lost { endpoint: endpoint(), source })
-            }
+            Ok(Some(Err(source))) => WatchStep::Interrupted(Failure::Lost {
+                endpoint: endpoint(),
+                source: source.into(),
+            }),
             Ok(None) => malformed("the stream of the watch ended".to_owned()),
             Err(_elapsed) => {
                 WatchStep::Interrupted(Failure::TimedOut { endpoint: endpoint(), waited: silence })

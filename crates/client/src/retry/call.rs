@@ -8,7 +8,7 @@ use http::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use mainstay_api::{TookEffect, encode_key};
+use mainstay_api::{BatchOperation, TookEffect, encode_key};
 use mainstay_kv_types::Origin;
 use mainstay_world::whole_ms;
 use percent_encoding::{
@@ -21,6 +21,7 @@ use crate::{
     endpoint::Endpoint,
     error::{CallError, Failure},
     json::to_bytes,
+    transport::Lane,
 };
 
 const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
@@ -42,6 +43,10 @@ const NODE_TIMEOUT_MS_MAX: u64 = 60_000;
 /// The lowest bandwidth between nodes that an attempt allows for, in bytes a second.
 const BANDWIDTH_MIN: u64 = 128 * 1024;
 
+/// The most bytes of keys and values of a call in a batch. A larger call would delay the others,
+/// and base64 would cost it more than a request of its own.
+pub(crate) const BATCHED_BYTES_MAX: usize = 16 * 1024;
+
 /// A request that is not yet assigned to an endpoint.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
@@ -50,6 +55,9 @@ pub(crate) struct Call {
     pub(crate) path: String,
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Bytes,
+    origin: Origin,
+    /// The same call as an operation of a batch, with its size, if it may be sent as one.
+    operation: Option<(BatchOperation, usize)>,
     pub(super) idempotency: Idempotency,
     /// A status that is treated as a result, although it is not a success.
     pub(super) accepted_status: Option<StatusCode>,
@@ -85,6 +93,8 @@ impl Call {
             path,
             headers: Vec::new(),
             body: Bytes::new(),
+            origin: Origin::Unnumbered,
+            operation: None,
             idempotency,
             accepted_status: None,
             long_poll: Duration::ZERO,
@@ -169,20 +179,31 @@ impl Call {
     }
 
     /// Adds the identity of a write, by which the cluster recognises a repetition.
-    pub(crate) fn origin(self, origin: &Origin) -> Result<Self, CallError> {
-        match origin {
-            Origin::Unnumbered => Ok(self),
-            Origin::Session { session, number, lowest_awaited } => Ok(self
-                .header(SESSION, HeaderValue::from(*session))
-                .header(SESSION_NUMBER, HeaderValue::from(*number))
-                .header(SESSION_LOWEST_AWAITED, HeaderValue::from(*lowest_awaited))
-                .repeatable()),
-            Origin::Key(key) => {
-                let value = HeaderValue::from_bytes(key).map_err(|_control_characters| {
-                    unsendable("an idempotency key cannot hold control characters")
-                })?;
-                Ok(self.header(IDEMPOTENCY_KEY, value).repeatable())
-            }
+    pub(crate) fn origin(mut self, origin: &Origin) -> Result<Self, CallError> {
+        self.set_origin(origin.clone())?;
+        Ok(self)
+    }
+
+    /// As [`Self::origin`], in place of any earlier one.
+    pub(crate) fn set_origin(&mut self, origin: Origin) -> Result<(), CallError> {
+        if matches!(&origin, Origin::Key(key) if HeaderValue::from_bytes(key).is_err()) {
+            return Err(unsendable("an idempotency key cannot hold control characters"));
+        }
+        if origin != Origin::Unnumbered {
+            self.idempotency = Idempotency::Idempotent;
+        }
+        self.origin = origin;
+        Ok(())
+    }
+
+    /// Lets it be sent in a batch as `operation`, if its keys and values have few enough `bytes`.
+    pub(crate) fn allow_batch(
+        &mut self,
+        bytes: usize,
+        operation: impl FnOnce() -> Option<BatchOperation>,
+    ) {
+        if bytes <= BATCHED_BYTES_MAX {
+            self.operation = operation().map(|operation| (operation, bytes));
         }
     }
 
@@ -201,6 +222,39 @@ impl Call {
         !self.is_read() && self.path.starts_with("/v1/leases/")
     }
 
+    pub(super) fn lane(&self) -> Lane {
+        match &self.operation {
+            _ if self.is_urgent() => Lane::Urgent,
+            Some(_) => Lane::Small,
+            None => Lane::Other,
+        }
+    }
+
+    pub(super) const fn may_be_batched(&self) -> bool {
+        self.operation.is_some()
+    }
+
+    /// The call as an operation of a batch, with its size.
+    pub(super) fn to_operation(&self) -> Option<(BatchOperation, usize)> {
+        let (mut operation, bytes) = self.operation.clone()?;
+        match &self.origin {
+            Origin::Unnumbered => {}
+            Origin::Session { session, number, lowest_awaited } => {
+                operation.session = Some(*session);
+                operation.session_number = Some(*number);
+                operation.session_lowest_awaited = Some(*lowest_awaited);
+            }
+            // A header loses the blanks around a key. The key must be the same in every attempt.
+            Origin::Key(key)
+                if key.len() <= 64 && !key.is_empty() && key.iter().all(u8::is_ascii_graphic) =>
+            {
+                operation.idempotency_key = Some(String::from_utf8_lossy(key).into_owned());
+            }
+            Origin::Key(_) => return None,
+        }
+        Some((operation, bytes))
+    }
+
     /// The request for one endpoint, with the timeout `wait`. Every request of a client is made here,
     /// so none lacks its credentials.
     pub(crate) fn request(
@@ -217,6 +271,16 @@ impl Call {
         for (name, value) in &self.headers {
             builder = builder.header(name, value);
         }
+        match &self.origin {
+            Origin::Unnumbered => {}
+            Origin::Session { session, number, lowest_awaited } => {
+                builder = builder
+                    .header(SESSION, *session)
+                    .header(SESSION_NUMBER, *number)
+                    .header(SESSION_LOWEST_AWAITED, *lowest_awaited);
+            }
+            Origin::Key(key) => builder = builder.header(IDEMPOTENCY_KEY, &key[..]),
+        }
         if let Some(credentials) = &client.credentials {
             builder = builder.header(AUTHORIZATION, credentials.header());
         }
@@ -232,7 +296,7 @@ pub(crate) const fn unsendable(what: &'static str) -> CallError {
 }
 
 /// The timeout for the node: a little shorter than the client's, so that its error still arrives.
-fn node_timeout_ms(wait: Duration) -> u64 {
+pub(super) fn node_timeout_ms(wait: Duration) -> u64 {
     let margin = (wait / 10).min(Duration::from_millis(100));
     let wait_ms = whole_ms(wait - margin);
     wait_ms.clamp(1, NODE_TIMEOUT_MS_MAX)

@@ -76,6 +76,8 @@ async fn a_call_waits_for_the_budget_instead_of_failing_while_it_has_time() {
     let other = Node::start(std::iter::repeat_with(written).take(CALLS));
     let nodes = [leaving, other];
     let client = client(&nodes, Duration::from_secs(30), options(&[&nodes[0].endpoint]));
+    // The script has a response for each call.
+    let client = client.with_batches(false);
     let calls: Vec<_> = (0..CALLS)
         .map(|_call| {
             let client = client.clone();

@@ -5,6 +5,7 @@
 //! paused, so a test controls every byte and every timeout. The black-box tests use real nodes and
 //! sockets. `guide` compiles the Rust of the user guide.
 
+mod batches;
 mod calls;
 mod guide;
 mod leader_changes;

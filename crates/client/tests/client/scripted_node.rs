@@ -24,9 +24,9 @@ pub(crate) enum Reply {
     Drop,
     /// Never responds.
     Silence,
-    /// Start an event stream and close the connection.
+    /// Start a stream of events or results, and close the connection.
     EventsThenClose(String),
-    /// Start an event stream and then send nothing more.
+    /// Start such a stream, and then send nothing more.
     EventsThenSilence(String),
 }
 

@@ -91,7 +91,7 @@ impl WitnessClient {
         };
         Self {
             endpoints: endpoints.to_vec(),
-            client: Client::new(net, options).with_credentials(credentials),
+            client: Client::new(net, options).with_credentials(credentials).with_batches(false),
             replica,
             cluster,
             // Both are set by the first read, when it is known which cluster responds.

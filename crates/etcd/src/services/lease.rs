@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, future::join_all, stream};
 use mainstay_etcd_protocol::{
     convert::{is_alarm, signed},
     etcdserverpb::{
@@ -14,7 +14,7 @@ use mainstay_etcd_protocol::{
         LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
     },
 };
-use mainstay_kv::Refusal;
+use mainstay_kv::KeepAlive;
 use mainstay_service::{Consistency, RequestContext, ServiceError};
 use mainstay_world::planted;
 use tonic::Status;
@@ -31,8 +31,10 @@ use crate::{
     state::ApiState,
 };
 
-/// The most concurrent renewals of one stream; they are served in order.
-const KEEP_ALIVES_AT_A_TIME: usize = 64;
+/// The renewals that have arrived on a stream are served in groups, of which several are in flight.
+/// So they share log entries, however far away the other nodes are.
+const GROUP_RENEWALS_MAX: usize = 256;
+const GROUPS_AT_A_TIME: usize = 64;
 
 const MS_PER_SECOND: u64 = 1_000;
 
@@ -75,8 +77,10 @@ pub(crate) fn keep_alive(
     let (handling, requires_leader) = (Arc::clone(api), requests.requires_leader);
     let responses = requests
         .decoded()
-        .map(move |request| renew(Arc::clone(&handling), with_new_deadline(&context), request))
-        .buffered(KEEP_ALIVES_AT_A_TIME);
+        .ready_chunks(GROUP_RENEWALS_MAX)
+        .map(move |group| renew(Arc::clone(&handling), with_new_deadline(&context), group))
+        .buffered(GROUPS_AT_A_TIME)
+        .flat_map(stream::iter);
     let responses = until_stopped(responses.map(OutgoingMessage::of), api.stopping());
     until_leaderless(responses, api, requires_leader)
 }
@@ -122,25 +126,58 @@ pub(crate) async fn leases(
     Ok(LeaseLeasesResponse { header, leases })
 }
 
-async fn renew(
+/// Renews the leases of `requests`, up to the first error, which ends the stream.
+fn renew(
     api: Arc<ApiState>,
     context: RequestContext,
-    request: Result<LeaseKeepAliveRequest, Status>,
-) -> Result<LeaseKeepAliveResponse, Status> {
-    let id = request?.id;
-    // Taken before the renewal, so that it does not claim a later revision than the renewal saw.
-    let header = Some(api.header());
-    let kept = api.service.lease_keep_alive(context, id.cast_unsigned()).await;
-    let ttl = match kept {
-        Ok(kept) => seconds_up(kept.outcome),
-        Err(ServiceError::Refused(Refusal::LeaseNotFound { .. })) => {
-            let mut ttl = 0;
-            planted!(api.service.buggify(), RenewRevoked, ttl = 1);
-            ttl
+    requests: Vec<Result<LeaseKeepAliveRequest, Status>>,
+) -> impl Future<Output = impl Iterator<Item = Result<LeaseKeepAliveResponse, Status>>> {
+    // The requests take far more memory than their ids, so the future does not keep them.
+    let mut failure = None;
+    let ids =
+        requests.into_iter().map_while(|request| request.map_err(|it| failure = Some(it)).ok());
+    let ids: Vec<u64> = ids.map(|request| request.id.cast_unsigned()).collect();
+    async move {
+        // Taken before the renewal, so that it does not claim a later revision than the renewal
+        // saw.
+        let header = Some(api.header());
+        let (renewals, error) = renew_until_error(&api, context, ids).await;
+        let response = move |KeepAlive { id, ttl_ms }| {
+            let mut ttl = ttl_ms.map_or(0, seconds_up);
+            planted!(api.service.buggify(), RenewRevoked, ttl = ttl.max(1));
+            Ok(LeaseKeepAliveResponse { header, id: id.cast_signed(), ttl })
+        };
+        renewals
+            .into_iter()
+            .map(response)
+            .chain(error.map(error::from_service).or(failure).map(Err))
+    }
+}
+
+async fn renew_until_error(
+    api: &ApiState,
+    context: RequestContext,
+    ids: Vec<u64>,
+) -> (Vec<KeepAlive>, Option<ServiceError>) {
+    if ids.is_empty() {
+        return (Vec::new(), None);
+    }
+    let renew = |ids| api.service.lease_keep_all_alive(context.clone(), ids);
+    let results = match renew(ids.clone()).await {
+        // A lease of another user must not cost the client the others.
+        Err(ServiceError::Denied(_)) if ids.len() > 1 => {
+            join_all(ids.iter().map(|id| renew(vec![*id]))).await
         }
-        Err(error) => return Err(error::from_service(error)),
+        result => vec![result],
     };
-    Ok(LeaseKeepAliveResponse { header, id, ttl })
+    let mut renewals = Vec::new();
+    for result in results {
+        match result {
+            Ok(written) => renewals.extend(written.outcome),
+            Err(error) => return (renewals, Some(error)),
+        }
+    }
+    (renewals, None)
 }
 
 const fn seconds_up(ms: u64) -> i64 {

@@ -6,18 +6,7 @@ use http::{
 };
 use mainstay_admin::Problem;
 
-use crate::request::context::only;
-
-/// The condition of a write.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum WritePrecondition {
-    /// `If-Match: "7"`: its mod revision.
-    ModRevision(u64),
-    /// `If-Match: *`: it exists.
-    Exists,
-    /// `If-None-Match: *`: it does not.
-    Absent,
-}
+use crate::{key_writes::WritePrecondition, request::context::only};
 
 impl WritePrecondition {
     /// The condition of a write, if it has one.

@@ -7,6 +7,9 @@ use http::{HeaderMap, HeaderValue, Method};
 use mainstay_admin::Problem;
 
 const LEAVE_OUT: &str = "a retry of this request cannot be recognised, so leave the header out";
+const IN_OPERATION: &str = "each operation of a batch has its own, in the fields idempotency_key, \
+    session, if_lock, if_mod_revision and if_absent";
+const NO_FALLBACK: &str = "a batch has no fallback to stale reads, so leave stale-if-error out";
 const GUARD_ELSEWHERE: &str = "a lock guards only PUT and DELETE of /v1/kv/KEY, and POST /v1/txn";
 const COMPARE_INSTEAD: &str =
     "write /v1/kv/KEY with If-Match or If-None-Match, or compare in a transaction";
@@ -29,6 +32,8 @@ const GUARDS: [(&str, &str); 8] = [
 /// The conditions that a route honours, each with those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Honours {
+    /// None in headers, because each operation of the body has its own.
+    InOperations,
     Nothing,
     /// An idempotency key, or the number of a session: the node that ran the command
     /// [remembers its response](crate::request::recent_commands).
@@ -60,6 +65,21 @@ impl Honours {
                 | "token"
                 | "grpc-timeout"
                 | "mainstay-timeout-ms" => continue,
+                own if self == Self::InOperations
+                    && (own.starts_with("mainstay-session")
+                        || matches!(
+                            own,
+                            "idempotency-key" | "mainstay-if-lock" | "if-match" | "if-none-match"
+                        )) =>
+                {
+                    (own, IN_OPERATION)
+                }
+                "cache-control"
+                    if self == Self::InOperations
+                        && value.to_str().is_ok_and(|it| it.contains("stale-if-error")) =>
+                {
+                    ("Cache-Control", NO_FALLBACK)
+                }
                 "idempotency-key" if is_write && self == Self::Nothing => {
                     ("Idempotency-Key", LEAVE_OUT)
                 }

@@ -18,10 +18,10 @@ use mainstay_world::Instant;
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The longest timeout that a client may request.
-const TIMEOUT_MAX_MS: u64 = 60_000;
+pub(crate) const TIMEOUT_MAX_MS: u64 = 60_000;
 
 /// Longest idempotency key in bytes.
-const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
+pub(crate) const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
 
 /// Creates the context of a request that arrived from `client` at `started`.
 pub(crate) fn read(
@@ -119,14 +119,7 @@ impl Idempotency<'_> {
         match (self.session, self.session_number, self.key) {
             (None, None, None) if self.session_lowest_awaited.is_none() => Ok(Origin::Unnumbered),
             (Some(session), Some(number), None) => {
-                let lowest_awaited = self.session_lowest_awaited.unwrap_or(number);
-                if number == 0 || lowest_awaited > number {
-                    return Err(Problem::bad_request(
-                        ErrorCode::SessionNumber,
-                        "writes of a session are numbered from 1, and the lowest awaited is not above",
-                    ));
-                }
-                Ok(Origin::Session { session, number, lowest_awaited })
+                numbered(session, number, self.session_lowest_awaited.unwrap_or(number))
             }
             (None, None, Some(key)) => {
                 if key.is_empty() || key.len() > IDEMPOTENCY_KEY_BYTES_MAX {
@@ -144,6 +137,18 @@ impl Idempotency<'_> {
             )),
         }
     }
+}
+
+/// The origin of a write in a session.
+pub(crate) fn numbered(session: u64, number: u64, lowest_awaited: u64) -> Result<Origin, Problem> {
+    if number == 0 || lowest_awaited > number {
+        return Err(Problem::bad_request(
+            ErrorCode::SessionNumber,
+            "writes of a session are numbered from 1, and the lowest awaited number cannot be \
+             above that of the write",
+        ));
+    }
+    Ok(Origin::Session { session, number, lowest_awaited })
 }
 
 /// Stores the value of a header. A duplicate is refused, because one of the two values would be

@@ -14,13 +14,14 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
         Problem::bad_request(ErrorCode::MalformedJson, detail)
     })?;
     let body = if text.is_empty() { "{}" } else { &text };
-    let parsed = serde_json::from_str(body).map_err(|error| malformed::<T>(error, body))?;
+    let parsed = serde_json::from_str(body);
     // serde also accepts a list with the values of the fields, which is never intended.
-    if body.trim_ascii_start().starts_with('[') {
+    let is_json = parsed.as_ref().err().is_none_or(serde_json::Error::is_data);
+    if is_json && body.trim_ascii_start().starts_with('[') {
         let detail = "the JSON is wrong at line 1, column 1: a list, expected an object";
         return Err(Problem::bad_request(ErrorCode::MalformedJson, detail));
     }
-    Ok(parsed)
+    parsed.map_err(|error| malformed::<T>(error, body))
 }
 
 /// The problem for an error in `body`, with its position and field.
@@ -78,7 +79,7 @@ fn in_words(why: &str) -> String {
                 Some(_name) => "an object",
                 None => word,
             },
-            "u64" | "u32" | "u8" if words.last() == Some(&"expected") => {
+            "usize" | "u64" | "u32" | "u8" if words.last() == Some(&"expected") => {
                 "a whole number that is not negative"
             }
             _ => word,

@@ -1,4 +1,5 @@
-//! The JSON body of a transaction or an import, which is read only once its client is authorized.
+//! The JSON body of a transaction, a batch or an import, which is read only once its client is
+//! authorized.
 
 use std::{
     marker::PhantomData,
@@ -66,8 +67,26 @@ impl<T: DeserializeOwned> LargeJson<T> {
         limits: (usize, ListLimits),
         refusal: fn(ListLimitError) -> Problem,
     ) -> Result<(T, SentJson), Problem> {
-        let Self(body, LargeBody { route, mut uri, dry_run }, _type) = self;
-        let mut body = state.read_json(body, limits, refusal, context.connection.as_ref()).await?;
+        let body = state.read_json(self.0, limits, refusal, context.connection.as_ref()).await?;
+        Self::parse(body, self.1, context)
+    }
+
+    /// As [`Self::read`], for a type that limits its lists by itself.
+    pub(crate) async fn read_within(
+        self,
+        state: &AppState,
+        context: &mut RequestContext,
+        bytes_max: usize,
+    ) -> Result<(T, SentJson), Problem> {
+        let body = state.read_body(self.0, bytes_max, context.connection.as_ref()).await?;
+        Self::parse(body, self.1, context)
+    }
+
+    fn parse(
+        mut body: Bytes,
+        LargeBody { route, mut uri, dry_run }: LargeBody,
+        context: &mut RequestContext,
+    ) -> Result<(T, SentJson), Problem> {
         // A parameter in the body is an unknown field, so only a body that fails is searched for one.
         let parsed = json::parse(&body).or_else(|_malformed| {
             body =

@@ -88,7 +88,8 @@ impl<S: Sync> FromRequestParts<S> for IfLock {
     }
 }
 
-fn parse(value: &str) -> Option<LockGuard> {
+/// Reads the value of the header.
+pub(crate) fn parse(value: &str) -> Option<LockGuard> {
     let (name, token) = value.rsplit_once(';')?;
     let token = token.trim().strip_prefix("token=")?.trim_matches('"').parse().ok()?;
     Some(LockGuard { name: Bytes::from(percent_decode(name.trim())?).into(), token })

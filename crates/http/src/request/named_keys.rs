@@ -78,6 +78,13 @@ impl NamedKeys {
         keys
     }
 
+    /// The field "key" of an operation on one key, which reads `revision` or the present.
+    pub(crate) fn of_key(sent: &str, revision: u64) -> Self {
+        let mut keys = Self::default();
+        keys.add("key", Some(sent), Selection::Key, revision);
+        keys
+    }
+
     /// Adds the keys in a JSON body. Malformed JSON is left to the route, which reports it.
     pub(crate) fn add_body(&mut self, body: &[u8]) {
         if let Ok(WithoutValues(json)) = serde_json::from_slice(body) {

@@ -10,6 +10,7 @@ use std::{borrow::Cow, cell::Cell, fmt};
 use bytes::Bytes;
 use http::{Method, Uri, request::Parts};
 use mainstay_admin::Problem;
+pub(crate) use mainstay_api::Consistency;
 use mainstay_api::ErrorCode;
 use mainstay_kv::KeyRange;
 use percent_encoding::percent_decode_str;
@@ -219,22 +220,11 @@ impl<'de, const MIN: u32, const MAX: u32, const DEFAULT: u32> Deserialize<'de>
     }
 }
 
-/// The required consistency of a read.
-#[derive(Debug, Clone, Copy, Default, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema, serde::Serialize))]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum Consistency {
-    #[default]
-    Linearizable,
-    Stale,
-}
-
-impl From<Consistency> for mainstay_service::Consistency {
-    fn from(consistency: Consistency) -> Self {
-        match consistency {
-            Consistency::Linearizable => Self::Linearizable,
-            Consistency::Stale => Self::Stale,
-        }
+/// The consistency that a request asks for.
+pub(crate) const fn consistency(wanted: Consistency) -> mainstay_service::Consistency {
+    match wanted {
+        Consistency::Linearizable => mainstay_service::Consistency::Linearizable,
+        Consistency::Stale => mainstay_service::Consistency::Stale,
     }
 }
 

@@ -16,9 +16,14 @@ pub(crate) fn to_bytes(value: &impl Serialize) -> Bytes {
 /// JSON without any line break.
 pub(crate) fn compact(value: &impl Serialize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(256);
-    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, TerminalSafeFormatter);
-    value.serialize(&mut serializer).expect("answers have string keys and memory takes them");
+    append(&mut bytes, value);
     bytes
+}
+
+/// Adds JSON without any line break to `bytes`.
+pub(crate) fn append(bytes: &mut Vec<u8>, value: &impl Serialize) {
+    let mut serializer = serde_json::Serializer::with_formatter(bytes, TerminalSafeFormatter);
+    value.serialize(&mut serializer).expect("answers have string keys and memory takes them");
 }
 
 /// Compact JSON that can be printed: control characters are escaped, including those above ASCII,
@@ -40,10 +45,8 @@ impl Formatter for TerminalSafeFormatter {
         writer: &mut W,
         fragment: &str,
     ) -> io::Result<()> {
-        // DEL, or the first byte of U+0080 to U+00BF. Looks at every byte, because the compiler
-        // vectorises that, and values can be large.
-        let may_have = |found, byte: &u8| found | (*byte == 0x7f) | (*byte == 0xc2);
-        if !fragment.as_bytes().iter().fold(false, may_have) {
+        // DEL, or the first byte of U+0080 to U+00BF.
+        if memchr::memchr2(0x7f, 0xc2, fragment.as_bytes()).is_none() {
             return writer.write_all(fragment.as_bytes());
         }
         for character in fragment.chars() {

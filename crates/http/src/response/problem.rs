@@ -91,10 +91,15 @@ pub(crate) fn respond(problem: Problem, mut headers: HeaderMap) -> Response<Body
     *response.status_mut() =
         StatusCode::from_u16(document.status).expect("it was made from a status code");
     *response.headers_mut() = headers;
-    if matches!(document.read_only(), Some(ReadOnly::Operator | ReadOnly::Import)) {
+    if is_planned(&document) {
         response.extensions_mut().insert(PlannedRefusal);
     }
     response::repeated(response, repeated)
+}
+
+/// Whether a write was refused as an operator intended.
+pub(crate) fn is_planned(problem: &mainstay_api::Problem) -> bool {
+    matches!(problem.read_only(), Some(ReadOnly::Operator | ReadOnly::Import))
 }
 
 /// The problem for a route that only another port serves.

@@ -4,7 +4,7 @@ use std::{borrow::Cow, collections::BTreeSet};
 
 use axum::{Extension, extract::State, handler::Handler};
 use http::{HeaderMap, Method, StatusCode, Uri};
-use mainstay_api::{Cancelled, Change, InitialState, StartCompacted, WatchProgress};
+use mainstay_api::{BatchResponse, Cancelled, Change, InitialState, StartCompacted, WatchProgress};
 use schemars::{JsonSchema, Schema, SchemaGenerator, generate::SchemaSettings, json_schema};
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value, json};
@@ -16,7 +16,9 @@ use crate::{
         large_json::LargeJson,
         query::{Base64Bytes, BoundedNumber, RawBytes},
     },
-    response::{EventStream, Repeated, ResponseRevision, TextResponse, problem::ErrorResponse},
+    response::{
+        BatchResults, EventStream, Repeated, ResponseRevision, TextResponse, problem::ErrorResponse,
+    },
     router::boxed_handler::ResponseFuture,
     state::SharedState,
 };
@@ -243,6 +245,14 @@ impl<T: JsonSchema> DescribeResponseInOpenApi for Json<T> {
     fn describe(operation: &mut OpenApiOperation<'_>) {
         let schema = operation.schemas.responses.subschema_for::<T>();
         operation.content = content("application/json", schema);
+    }
+}
+
+/// Generated clients get the document; the parameter `stream` describes the other form.
+impl DescribeResponseInOpenApi for BatchResults {
+    fn describe(operation: &mut OpenApiOperation<'_>) {
+        <Json<BatchResponse> as DescribeResponseInOpenApi>::describe(operation);
+        operation.statuses.insert(429);
     }
 }
 

@@ -206,10 +206,11 @@ async fn read_small_body(
     Ok(Request::from_parts(head, Body::from(rest)))
 }
 
-/// Converts a JSON response. A stream of events converts its messages itself.
+/// Converts a JSON response. A stream converts its messages itself.
 async fn with_text(response: Response, fields: ByteFields) -> Response {
     let content_type = response.headers().get(CONTENT_TYPE);
-    if !content_type.is_some_and(|media_type| media_type.as_bytes().ends_with(b"json")) {
+    if !content_type.is_some_and(|it| it == "application/json" || it == "application/problem+json")
+    {
         return response;
     }
     let (mut head, body) = response.into_parts();

@@ -366,9 +366,9 @@ fn definitions(
         }
     }
     // serde writes the name of this struct as the member `type`, which schemars does not know.
-    let mut problem = schemas.remove("about:blank").expect("it was added");
+    let problem = schemas.get_mut("Problem").expect("it was added");
     problem["properties"]["type"] = json!({"type": "string", "const": "about:blank"});
-    schemas.insert("Problem".to_owned(), problem);
+
     let document = json!({"type": "object", "description": "An OpenAPI document."});
     schemas.insert("Document".to_owned(), document);
     let variants = schemas.iter_mut().flat_map(|(name, schema)| name_variants(name, schema));

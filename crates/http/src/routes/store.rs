@@ -1,6 +1,7 @@
-//! The routes of the store: listings, transactions, leases, locks and watches. Single keys take the
-//! fast path.
+//! The routes of the store: listings, transactions, batches, leases, locks and watches. Single keys
+//! take the fast path.
 
+mod batch;
 mod cursor;
 mod import;
 mod leases;
@@ -18,7 +19,7 @@ use super::handlers::with_body;
 use crate::{
     request::{
         Admin, Json, NoQuery, StoreResult,
-        conditions::Honours::{Guard, Repetition},
+        conditions::Honours::{Guard, InOperations, Repetition},
     },
     response::{
         ResponseRevision,
@@ -38,6 +39,8 @@ pub(super) fn routes() -> ApiRouter {
     ];
     let txn = post(txn::post, "txn", "Compares, then runs one of two lists of operations");
     let txn = txn.priority(Write).honours(Guard).with_large_body().with_text(OF_PAIRS);
+    let batch = post(batch::post, "batch", "Runs many independent operations");
+    let batch = batch.priority(Write).honours(InOperations).with_large_body().with_text(OF_PAIRS);
     let compact = post(compact, "compact", "Removes old versions of keys");
     let restore = post(
         with_body(key_restore::from_history),
@@ -55,6 +58,7 @@ pub(super) fn routes() -> ApiRouter {
     ApiRouter::default()
         .route("/kv", keys)
         .route("/txn", [txn.with_force().or(&[404, 410, 412])])
+        .route("/batch", [batch.with_force()])
         .route("/compact", [compact.honours(Repetition).or(&[410])])
         .route(
             "/restore-keys",

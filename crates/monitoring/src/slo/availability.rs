@@ -72,7 +72,10 @@ impl RequestOutcomes {
 }
 
 fn counts_route(route: &str) -> bool {
-    route.strip_prefix("/v1/").is_some_and(|route| !REPORT_ROUTES.contains(&route))
+    // The operations of a batch are counted for their own routes.
+    route
+        .strip_prefix("/v1/")
+        .is_some_and(|route| route != "batch" && !REPORT_ROUTES.contains(&route))
 }
 
 /// Turns the totals into the good and bad requests of each interval.

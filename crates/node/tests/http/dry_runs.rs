@@ -51,6 +51,8 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("restoreKeys", "/v1/restore-keys?force&", r#"{"prefixes":[""],"revision":3}"#, 200),
     ("txn", "/v1/txn?", r#"{"success":[{"put":{"key":"Yw==","value":""}}]}"#, 200),
     ("txn", "/v1/txn?", r#"{"success":[{"delete":{"key":"Yw==","want_previous":true}}]}"#, 200),
+    ("batch", "/v1/batch?", r#"{"operations":[{"put":{"key":"Yw==","value":""}}]}"#, 200),
+    ("batch", "/v1/batch?", r#"{"operations":[{"delete":{"key":"Yw=="}},{}]}"#, 200),
     ("deleteKey", "/v1/kv/b?", "", 200),
     ("compact", "/v1/compact?", r#"{"revision":99}"#, 400),
     ("compact", "/v1/compact?", r#"{"revision":4}"#, 200),
@@ -60,8 +62,8 @@ const CASES: &[(&str, &str, &str, u16)] = &[
     ("grantLease", "/v1/leases?", r#"{"id":9,"ttl_ms":600000}"#, 200),
     ("acquireLock", "/v1/locks/q?lease=9&", "", 200),
     ("acquireLock", "/v1/locks/q?ttl_ms=1000&", "", 409),
-    ("releaseLock", "/v1/locks/q?token=10&", "", 200),
-    ("releaseLock", "/v1/locks/q?token=10&", "", 412),
+    ("releaseLock", "/v1/locks/q?token=12&", "", 200),
+    ("releaseLock", "/v1/locks/q?token=12&", "", 412),
     ("openSession", "/v1/sessions?", "", 200),
     ("changeAuth", "/v1/auth?", r#"{"add_user":{"name":"ann"}}"#, 200),
     ("changeAuth", "/v1/auth?", r#"{"add_user":{"name":"ann"}}"#, 200),
@@ -156,6 +158,10 @@ fn prediction(mut response: Value) -> Value {
         fields.remove("id");
     }
     fields.retain(|name, _value| !OF_THE_CHANGE.contains(&name.as_str()));
+    // Each operation of a batch has a revision of its own.
+    for result in fields.get_mut("results").and_then(Value::as_array_mut).into_iter().flatten() {
+        *result = prediction(result.take());
+    }
     response
 }
 

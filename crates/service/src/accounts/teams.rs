@@ -51,22 +51,31 @@ impl Team {
     }
 
     pub(super) fn spend_bytes(&self, bytes: u64, now: Duration) {
-        let Some(&rate) = self.limits.get(&RoleLimit::Bytes) else { return };
-        let cost = bytes.saturating_mul(1_000_000).div_ceil(rate.max(1));
+        let Some(cost) = self.cost_us(bytes) else { return };
         let spend =
             |until: u64| until.max(micros(now)).saturating_add(cost).min(micros(now + DEBT_MAX));
         self.bytes_used_until.update(Relaxed, Relaxed, spend);
     }
 
-    /// How long the team has to wait until it may use more bytes, if it has to.
-    fn byte_debt(&self, now: Duration) -> Option<Duration> {
-        Duration::from_micros(self.bytes_used_until.load(Relaxed)).checked_sub(now + BURST)
+    /// The time in microseconds in which the team may use `bytes`; `None` without a limit.
+    fn cost_us(&self, bytes: u64) -> Option<u64> {
+        Some(
+            bytes.saturating_mul(1_000_000).div_ceil((*self.limits.get(&RoleLimit::Bytes)?).max(1)),
+        )
+    }
+
+    /// How long the team has to wait until it may use more bytes after the `unsent` ones, if it has
+    /// to.
+    fn byte_debt(&self, now: Duration, unsent: u64) -> Option<Duration> {
+        let used_until = self.bytes_used_until.load(Relaxed).max(micros(now));
+        Duration::from_micros(used_until.saturating_add(self.cost_us(unsent)?))
+            .checked_sub(now + BURST)
     }
 
     /// Why a request has to wait for the team's bytes, if it has to.
-    fn check_bytes(&self, now: Duration) -> Option<Throttled> {
+    fn check_bytes(&self, now: Duration, unsent: u64) -> Option<Throttled> {
         let rate = *self.limits.get(&RoleLimit::Bytes)?;
-        let wait = self.byte_debt(now)?;
+        let wait = self.byte_debt(now, unsent)?;
         let excess = ByteSize(micros(wait).saturating_mul(rate) / 1_000_000);
         let usage = format!(
             "the role {:?} has the limit bytes={}/s, and is {excess} beyond it",
@@ -107,8 +116,15 @@ impl Account {
             return None;
         }
         let now = self.totals.started.elapsed();
-        let longest = self.state.lock().teams.iter().filter_map(|team| team.byte_debt(now)).max();
+        let longest =
+            self.state.lock().teams.iter().filter_map(|team| team.byte_debt(now, 0)).max();
         longest.map(|debt| debt.min(SENDING_PAUSE_MAX))
+    }
+
+    /// Why its roles may not get a further result after `unsent` bytes, which are not charged yet.
+    pub(crate) fn check_bytes_after(&self, unsent: u64) -> Option<Throttled> {
+        let (state, now) = (self.state.lock(), self.totals.started.elapsed());
+        state.teams.iter().filter_map(|team| team.check_bytes(now, unsent)).max_by_key(|it| it.wait)
     }
 
     /// Charges a request that writes `bytes` to the roles of its user. Returns the limit that refuses
@@ -124,7 +140,7 @@ impl Account {
         let mut longest = None;
         for team in &state.teams {
             let of_bytes = team
-                .check_bytes(now)
+                .check_bytes(now, 0)
                 .filter(|_| !frees_space)
                 .map(|it| Throttled { is_reserved: it.wait <= wait_max, ..it });
             longest = Throttled::worse(longest, of_bytes);

@@ -7,6 +7,7 @@ use mainstay_kv::{
 };
 
 use crate::{
+    accounts::Resource,
     auth::rules::Access,
     context::RequestContext,
     error::ServiceError,
@@ -198,6 +199,37 @@ impl Service {
         read.await
     }
 
+    /// Waits until the client has received enough of its responses for a batch, whose many small
+    /// results are not checked one by one.
+    ///
+    /// # Errors
+    /// [`ServiceError::Overloaded`] if that takes too long.
+    pub async fn wait_for_room(&self, context: &RequestContext) -> Result<(), ServiceError> {
+        let pipeline = &*self.0.pipeline;
+        let room =
+            pipeline.wait_for_room(context, &pipeline.accounts.of_connection(context), 0).await;
+        room.map_err(|error| pipeline.record_error("batch", context, error))
+    }
+
+    /// The check for the results of the reads in a batch, which are all admitted before any of
+    /// their bytes is charged. It gets the bytes of earlier results that do not count as unsent
+    /// yet, and refuses a further one beyond the limits of the client's roles.
+    pub fn result_check<'a>(
+        &'a self,
+        context: &'a RequestContext,
+    ) -> impl Fn(usize) -> Result<(), ServiceError> + Send + Sync + 'a {
+        let pipeline = &*self.0.pipeline;
+        let account = pipeline.accounts.of_connection(context);
+        move |uncounted| {
+            if !account.is_limited() {
+                return Ok(());
+            }
+            let unsent = account.held(Resource::UnsentBytes) + uncounted as u64;
+            let checked = pipeline.admission.check_bytes_after(&account, unsent);
+            checked.map_err(|error| pipeline.record_error("batch", context, error))
+        }
+    }
+
     async fn range_or_page(
         &self,
         context: &RequestContext,
@@ -233,11 +265,16 @@ fn pairs_bytes(pairs: &[KeyValue]) -> usize {
     pairs.iter().map(|pair| size_of::<KeyValue>() + pair.key.len() + pair.value.len()).sum()
 }
 
-fn txn_bytes(outcome: &TxnOutcome) -> usize {
+/// The memory that the pairs in the outcome of a transaction take.
+#[must_use]
+pub fn txn_bytes(outcome: &TxnOutcome) -> usize {
     let bytes = |operation: &OperationOutcome| match operation {
         OperationOutcome::Range(found) => pairs_bytes(&found.pairs),
         OperationOutcome::Txn(nested) => txn_bytes(nested),
-        OperationOutcome::Put(_) | OperationOutcome::Deleted(_) => 0,
+        OperationOutcome::Put(put) => {
+            put.previous.as_deref().map_or(0, |it| pairs_bytes(std::slice::from_ref(it)))
+        }
+        OperationOutcome::Deleted(deleted) => pairs_bytes(&deleted.previous),
     };
     outcome.operations.iter().map(bytes).sum()
 }

@@ -52,21 +52,25 @@ impl Service {
         context: RequestContext,
         id: u64,
     ) -> Result<WriteResult<u64>, ServiceError> {
-        let caller =
-            self.0.pipeline.authorize(&context, "lease_keep_alive", Access::KeepAlive(id)).await?;
-        let written = if context.dry_run {
-            let checked = self.0.pipeline.write(&context, command::lease_keep_alive(vec![id]));
-            let checked = Box::pin(checked).await?;
-            checked
-                .filter_map(|mut renewals| renewals.pop())
-                .ok_or(Refusal::LeaseNotFound { id })?
-        } else {
-            self.0.keep_alives.keep_alive(context, caller, id).await?
-        };
-        match written.outcome {
-            KeepAlive { ttl_ms: Some(ttl_ms), .. } => Ok(written.with(ttl_ms)),
-            KeepAlive { ttl_ms: None, .. } => Err(Refusal::LeaseNotFound { id }.into()),
+        let written = self.lease_keep_all_alive(context, vec![id]).await?;
+        let ttl_ms = written.outcome.first().and_then(|renewal| renewal.ttl_ms);
+        Ok(written.with(ttl_ms.ok_or(Refusal::LeaseNotFound { id })?))
+    }
+
+    /// Renews between one and a few hundred leases; returns a result for each.
+    ///
+    /// # Errors
+    /// As [`Service::put`]. If the client may not renew one of them, none is renewed.
+    pub async fn lease_keep_all_alive(
+        &self,
+        context: RequestContext,
+        ids: Vec<u64>,
+    ) -> Result<WriteResult<Vec<KeepAlive>>, ServiceError> {
+        let caller = self.0.pipeline.authorize_renewals(&context, &ids).await?;
+        if context.dry_run {
+            return Box::pin(self.0.pipeline.write(&context, command::lease_keep_alive(ids))).await;
         }
+        self.0.keep_alives.keep_alive(context, caller, ids).await
     }
 
     /// Renews a lease with another time to live, and returns that.

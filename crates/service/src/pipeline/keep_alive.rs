@@ -13,8 +13,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use mainstay_kv::{KeepAlive, Origin};
-use mainstay_world::{Instant, retry};
-use tokio::sync::{Semaphore, mpsc, oneshot};
+use mainstay_world::{Instant, retry, timeout};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
 use crate::{
     accounts::{Holding, Resource, activity::Counter},
@@ -28,11 +28,15 @@ use crate::{
     response::WriteResult,
 };
 
-/// The most keep-alives that wait to be proposed.
+/// The most requests that wait to be proposed, and the most leases in those that renew several.
 const WAITING_MAX: usize = 16_384;
 
-/// The most keep-alives in one command.
-const BATCH_MAX: usize = 1_000;
+/// A command takes no further request once it has this many leases.
+const BATCH_MAX: usize = 4_096;
+
+/// The longest wait for further requests, and for how long a busy moment makes batches wait.
+const LINGER_MAX: Duration = Duration::from_millis(2);
+const REMEMBERED_FOR: Duration = Duration::from_millis(50);
 
 /// The most batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
@@ -40,13 +44,13 @@ const IN_FLIGHT_MAX: usize = 4;
 /// The pause before a batch of unknown outcome is proposed again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A keep-alive that waits for its response.
+/// A request that waits for its response.
 struct PendingKeepAlive {
     context: RequestContext,
     caller: Caller,
-    id: u64,
-    _held: Holding,
-    respond: oneshot::Sender<Result<WriteResult<KeepAlive>, ServiceError>>,
+    ids: Vec<u64>,
+    _held: (Holding, Option<OwnedSemaphorePermit>),
+    respond: oneshot::Sender<BatchResult>,
 }
 
 type BatchResult = Result<WriteResult<Vec<KeepAlive>>, ServiceError>;
@@ -55,6 +59,8 @@ type BatchResult = Result<WriteResult<Vec<KeepAlive>>, ServiceError>;
 #[derive(Clone)]
 pub(crate) struct KeepAliveBatcher {
     waiting: mpsc::Sender<PendingKeepAlive>,
+    /// A permit for each lease in the requests that renew several.
+    room: Arc<Semaphore>,
     pipeline: Arc<Pipeline>,
 }
 
@@ -64,28 +70,38 @@ impl KeepAliveBatcher {
         let (waiting, queue) = mpsc::channel(WAITING_MAX);
 
         mainstay_world::spawn_critical("keep-alives", run(Arc::clone(&pipeline), queue));
-        Self { waiting, pipeline }
+        Self { waiting, room: Arc::new(Semaphore::new(WAITING_MAX)), pipeline }
     }
 
-    /// Renews the lease `id`; the permission of `caller` was checked already.
+    /// Renews the leases `ids`; the permission of `caller` was checked already.
     pub(crate) async fn keep_alive(
         &self,
         context: RequestContext,
         caller: Caller,
-        id: u64,
-    ) -> Result<WriteResult<KeepAlive>, ServiceError> {
+        ids: Vec<u64>,
+    ) -> BatchResult {
         let (respond, outcome) = oneshot::channel();
         let deadline = context.deadline;
         let account = self.pipeline.accounts.of(&context, &caller);
-        account.count_request(Counter::Writes, None);
-        let has_room = account.has_room(Resource::KeepAlives, WAITING_MAX as u64);
+        ids.iter().for_each(|_id| account.count_request(Counter::Writes, None));
+        let mut room = None;
+        if ids.len() > 1 {
+            // Clients take turns, and a request for one lease never waits here.
+            let waiting = async {
+                let _turn = account.keep_alive_turn.acquire().await;
+                Arc::clone(&self.room).acquire_many_owned(u32::try_from(ids.len()).ok()?).await.ok()
+            };
+            room = timeout(context.wait_max(Instant::now()), waiting).await.ok().flatten();
+        }
+        let has_room = (ids.len() == 1 || room.is_some())
+            && account.has_room(Resource::KeepAlives, WAITING_MAX as u64);
         let Some(slot) = self.waiting.try_reserve().ok().filter(|_slot| has_room) else {
             let refusal = self.pipeline.in_flight.stats.refuse(Limit::KeepAlives);
             return Err(self.pipeline.record_error("lease_keep_alive", &context, refusal));
         };
-        let _held = account.hold(Resource::KeepAlives, 1);
-        slot.send(PendingKeepAlive { context, caller, id, respond, _held });
-        match mainstay_world::timeout(deadline.since(Instant::now()), outcome).await {
+        let _held = (account.hold(Resource::KeepAlives, 1), room);
+        slot.send(PendingKeepAlive { context, caller, ids, respond, _held });
+        match timeout(deadline.since(Instant::now()), outcome).await {
             Ok(Ok(outcome)) => outcome,
             Ok(Err(_dropped)) => {
                 Err(ServiceError::OutcomeUnknown { why: "the node stopped while it was running" })
@@ -97,13 +113,13 @@ impl KeepAliveBatcher {
 
 async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive>) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut batch = Vec::new();
+    let mut linger = Linger::default();
     loop {
         let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
-        if queue.recv_many(&mut batch, BATCH_MAX).await == 0 {
-            return;
-        }
-        let by_revision = grouped(batch.drain(..), Caller::auth_revision);
+        let Some(first) = queue.recv().await else { return };
+        let unanswered = || pipeline.accounts.held(Resource::KeepAlives);
+        let by_revision =
+            grouped(linger.gather(first, &mut queue, unanswered).await, Caller::auth_revision);
         let pipeline = Arc::clone(&pipeline);
         #[expect(clippy::disallowed_methods, reason = "a task for one batch")]
         mainstay_world::spawn(async move {
@@ -112,6 +128,41 @@ async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive
             }
             drop(permit);
         });
+    }
+}
+
+/// Lets a batch wait briefly until it has as many requests as were recently unanswered at the same
+/// time. A commit costs as much as dozens of renewals, and a lease does not notice two
+/// milliseconds.
+#[derive(Default)]
+struct Linger {
+    most_unanswered: Option<(u64, Instant)>,
+}
+
+impl Linger {
+    async fn gather(
+        &mut self,
+        first: PendingKeepAlive,
+        queue: &mut mpsc::Receiver<PendingKeepAlive>,
+        unanswered: impl Fn() -> u64,
+    ) -> Vec<PendingKeepAlive> {
+        self.most_unanswered.take_if(|(_count, at)| at.elapsed() > REMEMBERED_FOR);
+        let wanted = self.most_unanswered.map_or(0, |(count, _at)| count);
+        let (mut leases, mut batch) = (first.ids.len(), vec![first]);
+        let filling = async {
+            while leases < BATCH_MAX
+                && ((batch.len() as u64) < wanted || !queue.is_empty())
+                && let Some(next) = queue.recv().await
+            {
+                leases += next.ids.len();
+                batch.push(next);
+            }
+        };
+        let _filled = timeout(LINGER_MAX, filling).await;
+        if unanswered() >= wanted {
+            self.most_unanswered = Some((unanswered(), Instant::now()));
+        }
+        batch
     }
 }
 
@@ -164,7 +215,7 @@ async fn write(pipeline: &Pipeline, waiting: &[PendingKeepAlive]) -> BatchResult
     let (caller, context) = oldest.zip(batch_context(waiting)).expect("a batch is not empty");
     // A client without a user must not share the signature of others, which would vouch for it.
     let is_shared = has_several_users(waiting) && !caller.user().is_empty();
-    let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
+    let ids: Vec<u64> = waiting.iter().flat_map(|one| &one.ids).copied().collect();
     let written = retry_if_unknown(context.deadline, || {
         pipeline.write_as(caller, is_shared, &context, command::lease_keep_alive(ids.clone()))
     });
@@ -176,9 +227,11 @@ async fn write(pipeline: &Pipeline, waiting: &[PendingKeepAlive]) -> BatchResult
 fn respond(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>, written: BatchResult) {
     match written {
         Ok(written) => {
-            for (one, kept) in waiting.into_iter().zip(&written.outcome) {
+            let mut renewals = written.outcome.iter().copied();
+            for one in waiting {
+                let own = renewals.by_ref().take(one.ids.len()).collect();
                 // The client may have stopped waiting.
-                let _ = one.respond.send(Ok(written.with(*kept)));
+                let _ = one.respond.send(Ok(written.with(own)));
             }
         }
         Err(error) => {
@@ -197,14 +250,10 @@ async fn reauthorize(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>) -> Vec
     for one in waiting {
         // Catch up with the change first; otherwise this node would check the old permissions.
         let checked = match pipeline.authorizer.catch_up(&one.context).await {
-            Ok(()) => {
-                let access = Access::KeepAlive(one.id);
-                pipeline
-                    .authorizer
-                    .authorize(&one.context, access)
-                    .await
-                    .map_err(ServiceError::from)
-            }
+            Ok(()) => pipeline
+                .authorize_renewals(&one.context, &one.ids)
+                .await
+                .map_err(ServiceError::from),
             Err(error) => Err(error),
         };
         match checked {
@@ -213,6 +262,27 @@ async fn reauthorize(pipeline: &Pipeline, waiting: Vec<PendingKeepAlive>) -> Vec
         }
     }
     allowed
+}
+
+impl Pipeline {
+    /// Checks the permission to renew each of `ids`, of which there is at least one. Returns the
+    /// earliest check.
+    pub(crate) async fn authorize_renewals(
+        &self,
+        context: &RequestContext,
+        ids: &[u64],
+    ) -> Result<Caller, Denied> {
+        let authorize =
+            |id: &u64| self.authorize(context, "lease_keep_alive", Access::KeepAlive(*id));
+        let (first, others) = ids.split_first().expect("a request renews a lease");
+        let caller = authorize(first).await?;
+        if !matches!(caller, Caller::Anybody) {
+            for id in others {
+                authorize(id).await?;
+            }
+        }
+        Ok(caller)
+    }
 }
 
 /// The context of a batch: the latest deadline, no trace, since several may be involved, and no
@@ -251,8 +321,8 @@ mod tests {
             origin: Origin::Key(bytes::Bytes::from_static(b"k")),
             ..RequestContext::new(Identity::Anonymous, client, deadline, Priority::Urgent)
         };
-        let _held = crate::accounts::Account::unlisted().hold(Resource::KeepAlives, 1);
-        PendingKeepAlive { context, caller, id, _held, respond: oneshot::channel().0 }
+        let _held = (crate::accounts::Account::unlisted().hold(Resource::KeepAlives, 1), None);
+        PendingKeepAlive { context, caller, ids: vec![id], _held, respond: oneshot::channel().0 }
     }
 
     #[tokio::test(start_paused = true)]
@@ -264,7 +334,7 @@ mod tests {
             .map(|(revision, waiting)| {
                 let context = batch_context(&waiting).expect("somebody waits");
                 assert_eq!((context.trace_id, context.origin), ([0; 16], Origin::Unnumbered));
-                let ids: Vec<u64> = waiting.iter().map(|one| one.id).collect();
+                let ids: Vec<u64> = waiting.iter().map(|one| one.ids[0]).collect();
                 (revision, context.deadline.since(Instant::now()), ids)
             })
             .collect();
@@ -287,6 +357,20 @@ mod tests {
         assert_eq!(writes.get(), 3);
         assert_eq!(retry_if_unknown(deadline, write(u32::MAX)).await, Err(unknown()));
         assert!((9..=12).contains(&writes.get()), "{} writes", writes.get());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_batch_waits_for_further_renewals_only_soon_after_a_busy_moment() {
+        let (mut linger, (_sender, mut queue)) = (Linger::default(), mpsc::channel(1));
+        let mut wait_with = async |unanswered: u64| {
+            let began = Instant::now();
+            linger.gather(waiting(1, 1, PAUSE), &mut queue, || unanswered).await;
+            began.elapsed()
+        };
+        assert_eq!([wait_with(1).await, wait_with(16).await], [Duration::ZERO; 2]);
+        assert_eq!(wait_with(1).await, LINGER_MAX);
+        mainstay_world::sleep(REMEMBERED_FOR).await;
+        assert_eq!(wait_with(1).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]

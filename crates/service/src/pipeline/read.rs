@@ -137,7 +137,7 @@ impl Pipeline {
     }
 
     /// Waits until `account` has room for a response of `bytes`.
-    pub(super) async fn wait_for_room(
+    pub(crate) async fn wait_for_room(
         &self,
         context: &RequestContext,
         account: &Account,

@@ -11,6 +11,7 @@ use mainstay_world::Instant;
 
 use crate::{
     admission::AdmissionRequest,
+    audit,
     auth::{authorizer::Caller, rules::Access},
     context::{Priority, RequestContext},
     error::{Denied, ServiceError},
@@ -48,10 +49,10 @@ impl Pipeline {
         async move {
             let context = unlock.as_deref().unwrap_or(context);
             let written = if context.origin == Origin::Unnumbered || context.has_own_origin() {
-                self.write_checked(context, &mut proposal, sample.as_mut()).await
+                self.write_checked(context, operation, &mut proposal, sample.as_mut()).await
             } else {
                 // Boxed: rare, and it keeps the futures of writes small.
-                Box::pin(self.change_once(context, &mut proposal, sample.as_mut())).await
+                Box::pin(self.change_once(context, operation, &mut proposal, sample.as_mut())).await
             };
             let written = written
                 .inspect(|written| {
@@ -71,6 +72,7 @@ impl Pipeline {
     async fn change_once(
         &self,
         context: &RequestContext,
+        operation: &'static str,
         proposal: &mut Proposal,
         mut sample: Option<&mut WriteSample>,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
@@ -84,7 +86,7 @@ impl Pipeline {
         let mut number = self.replica.read(next_number);
         for _attempt in 0..ATTEMPTS_MAX {
             proposal.origin = id.origin(number);
-            match self.write_checked(context, proposal, sample.take()).await {
+            match self.write_checked(context, operation, proposal, sample.take()).await {
                 Ok(written) if written.repeated && !has_effect(&written.outcome) => {}
                 Err(ServiceError::RefusedBefore(_)) => {}
                 written => return written,
@@ -127,6 +129,7 @@ impl Pipeline {
     async fn write_checked(
         &self,
         context: &RequestContext,
+        operation: &'static str,
         proposal: &mut Proposal,
         sample: Option<&mut WriteSample>,
     ) -> Result<WriteResult<Outcome>, ServiceError> {
@@ -159,7 +162,14 @@ impl Pipeline {
                 None => self.authorizer.authorize(context, Access::Run(&proposal.command)).await?,
             };
             (proposal.principal, proposal.auth_revision) = self.authorizer.signature(&caller);
-            match self.propose(proposal, caller.user(), &handling, context.deadline).await {
+            let mut unaudited =
+                Unaudited { pipeline: self, operation, context, command: Some(&proposal.command) };
+            let written = self.propose(proposal, caller.user(), &handling, context.deadline).await;
+            unaudited
+                .command
+                .take_if(|_command| !matches!(written, Err(ServiceError::OutcomeUnknown { .. })));
+            drop(unaudited);
+            match written {
                 Err(error) if error.is_outdated() => self.authorizer.catch_up(context).await?,
                 // Routes that once ignored the client's key must not fail because of it.
                 Err(ServiceError::Refused(Refusal::IdempotencyTableFull { .. }))
@@ -249,6 +259,24 @@ impl Pipeline {
         delete.range.end == RangeEnd::Single && {
             let found = self.replica.read(|store| store.range_of_keys(delete.range.clone(), 0));
             found.is_ok_and(|found| found.pairs.iter().any(|pair| pair.lease != 0))
+        }
+    }
+}
+
+/// A proposed write. Unless its `command` is taken out, it goes to the audit log when this is
+/// dropped: a client must not be able to hide a write by leaving before the response.
+struct Unaudited<'a> {
+    pipeline: &'a Pipeline,
+    operation: &'static str,
+    context: &'a RequestContext,
+    command: Option<&'a Command>,
+}
+
+impl Drop for Unaudited<'_> {
+    fn drop(&mut self) {
+        if let Some(command) = self.command {
+            let user = || self.pipeline.authorizer.user_name(&self.context.identity);
+            audit::unknown(self.operation, user, self.context, command);
         }
     }
 }

@@ -38,6 +38,7 @@ named! {
         ArchiveExistsIsSuccess "archive-exists-is-success",
         ArchiveUncommitted "archive-uncommitted",
         AuditOnce "audit-once",
+        BatchForgetsOrigin "batch-forgets-origin",
         BreakerStaysOpen "breaker-stays-open",
         CampaignInHaste "campaign-in-haste",
         ChangeWithoutJoint "change-without-joint",

@@ -9,7 +9,7 @@ use mainstay_tests::RunbookPage;
 const TESTED: [(&str, usize); 22] = [
     ("backup.md", 3),
     ("client.md", 3),
-    ("curl.md", 22),
+    ("curl.md", 23),
     ("encrypted-backups.md", 3),
     ("integrity.md", 1),
     ("locks.md", 7),

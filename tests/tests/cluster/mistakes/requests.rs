@@ -32,6 +32,25 @@ const SAMPLES: &[(&str, &str, &str, &str)] = &[
             "success": [{"txn": {"success": [{"delete": {"key_text": "o", "from_key": true}}]}},
                         {"delete": {"key_text": "app/b", "range_end_text": "app/c"}}]}"#,
     ),
+    (
+        "batch",
+        "/v1/batch",
+        "",
+        r#"{"operations": [{"put": {"key_text": "app/a", "value_text": "1", "lease": 7, "if_absent": true},
+                            "if_lock": "jobs; token=TOKEN"}]}"#,
+    ),
+    (
+        "batch",
+        "/v1/batch",
+        "",
+        r#"{"operations": [{"delete": {"key_text": "other", "if_mod_revision": 1}}]}"#,
+    ),
+    (
+        "batch",
+        "/v1/batch",
+        "",
+        r#"{"operations": [{"txn": {"success": [{"delete": {"prefix_text": "app/"}}]}}]}"#,
+    ),
     ("compact", "/v1/compact", "", r#"{"revision": "REVISION"}"#),
     ("restoreKeys", "/v1/restore-keys", "", RESTORE),
     ("restoreKeysFromBackup", "/v1/backup/restore-keys?wait_ms=60000", "", RESTORE),
@@ -328,7 +347,7 @@ impl Call {
         let json = Some(fields.collect::<serde_json::Map<_, _>>()).filter(|it| !it.is_empty());
         let body = self.value.clone().or_else(|| json.map(|it| Value::Object(it).to_string()));
         let body = fixture.fill(&body.unwrap_or_default());
-        request.timeout_ms(60_000).body(body).response().await.status
+        request.timeout_ms(60_000).body(body).response().await.operation_status()
     }
 }
 

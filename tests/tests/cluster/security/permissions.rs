@@ -136,6 +136,7 @@ fn document(id: &str) -> Value {
     let key = json!({"key": base64("KEY")});
     match id {
         "txn" => json!({"success": [{"range": key}]}),
+        "batch" => json!({"operations": [{"delete": key}]}),
         "compact" => json!({"revision": "1"}),
         "restoreKeys" => json!({"prefixes": [base64("KEY")], "revision": "1"}),
         "limitRole" => json!({"leases": 1}),
@@ -191,7 +192,12 @@ async fn is_refused_natively(
     if let Some(token) = token {
         request = request.header("authorization", &format!("Bearer {token}"));
     }
-    let status = request.status().await;
+    let status = if id == "batch" {
+        request.response().await.operation_status()
+    } else {
+        // The body of a stream never ends.
+        request.status().await
+    };
     status == 401 || status == 403
 }
 

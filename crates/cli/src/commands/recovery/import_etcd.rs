@@ -139,8 +139,9 @@ pub(crate) async fn run(
     }
     if follow || switch {
         let net = certificates.net(&source_endpoints, Protocol::Http1)?;
-        let native =
-            Client::new(net, ClientOptions::new(source_endpoints)).with_credentials(credentials);
+        let native = Client::new(net, ClientOptions::new(source_endpoints))
+            .with_credentials(credentials)
+            .with_batches(false);
         let fence = (!arguments.accept_missing_writes).then_some(&native);
         return Box::pin(follow::run(&arguments.live, fence, importer, cluster.output)).await;
     }

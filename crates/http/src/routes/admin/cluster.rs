@@ -5,7 +5,10 @@ use mainstay_api::{Member, MemberChange, NewMember};
 use serde::Deserialize;
 
 use crate::{
-    request::{Admin, Json, JsonResult, NoQuery, Path, Query, StoreResult, query::ReadQuery},
+    request::{
+        Admin, Json, JsonResult, NoQuery, Path, Query, StoreResult,
+        query::{self, ReadQuery},
+    },
     response::ResponseRevision,
 };
 
@@ -29,7 +32,7 @@ pub(super) async fn leader(
     Admin(call): Admin,
     Query(query): Query<ReadQuery>,
 ) -> StoreResult<Member> {
-    let read = parts::leader(call, query.consistency.into()).await?;
+    let read = parts::leader(call, query::consistency(query.consistency)).await?;
     Ok((ResponseRevision::of_read(&read), Json(read.value)))
 }
 

@@ -17,7 +17,7 @@ use serde::Deserialize;
 use crate::{
     request::{
         Admin, Json, JsonResult, Query,
-        query::{ForceQuery, ReadQuery},
+        query::{self, ForceQuery, ReadQuery},
     },
     response::{Repeated, ResponseRevision, problem::ErrorResponse},
 };
@@ -52,7 +52,8 @@ pub(super) async fn download_snapshot(
     Query(query): Query<ReadQuery>,
     method: Method,
 ) -> Result<(ResponseRevision, [(HeaderName, &'static str); 2], Body), ErrorResponse> {
-    let read = call.node.service.whole_state(&call.context, query.consistency.into()).await?;
+    let read =
+        call.node.service.whole_state(&call.context, query::consistency(query.consistency)).await?;
     let headers = [
         (CONTENT_TYPE, "application/octet-stream"),
         (CONTENT_DISPOSITION, "attachment; filename=\"mainstay.snapshot\""),

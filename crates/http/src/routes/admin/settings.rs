@@ -15,7 +15,10 @@ use serde::{
 use serde_json::Value;
 
 use crate::{
-    request::{Admin, Json, NoQuery, Query, StoreResult, query::ReadQuery},
+    request::{
+        Admin, Json, NoQuery, Query, StoreResult,
+        query::{self, ReadQuery},
+    },
     response::ResponseRevision,
 };
 
@@ -24,7 +27,8 @@ pub(super) async fn get(
     Admin(call): Admin,
     Query(ReadQuery { consistency }): Query<ReadQuery>,
 ) -> StoreResult<AllSettings> {
-    let read = call.node.service.read_settings(&call.context, consistency.into()).await?;
+    let read =
+        call.node.service.read_settings(&call.context, query::consistency(consistency)).await?;
     Ok((ResponseRevision::of_read(&read), Json(AllSettings(read.value))))
 }
 

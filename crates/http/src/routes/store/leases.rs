@@ -62,7 +62,12 @@ pub(super) async fn list(
     let limit = if limit == 0 { usize::MAX } else { limit };
     let mut read = state
         .service
-        .lease_page(&context, consistency.into(), user.as_deref(), (from, limit.saturating_add(1)))
+        .lease_page(
+            &context,
+            query::consistency(consistency),
+            user.as_deref(),
+            (from, limit.saturating_add(1)),
+        )
         .await?;
     let next = read.value.get(limit).copied();
     read.value.truncate(limit);
@@ -112,7 +117,7 @@ pub(super) async fn get(
     Query(ReadQuery { consistency }): Query<ReadQuery>,
     Path(LeasePath { id }): Path<LeasePath>,
 ) -> Result<(ResponseRevision, JsonResult<AtRevision<Lease>>), ErrorResponse> {
-    let read = state.service.lease(&context, consistency.into(), id, true).await?;
+    let read = state.service.lease(&context, query::consistency(consistency), id, true).await?;
     let at = ResponseRevision::of_read(&read);
     let Some(LeaseView { ttl_ms, remaining_ms, user, keys, .. }) = read.value else {
         let (detail, title) = (format!("there is no lease {id}"), "No such lease");

@@ -11,7 +11,7 @@ use serde::Deserialize;
 use crate::{
     request::{
         Context, Json, Query, StoreResult,
-        query::{Base64Bytes, BoundedNumber, Consistency, RawBytes},
+        query::{self, Base64Bytes, BoundedNumber, Consistency, RawBytes},
     },
     response::ResponseRevision,
     routes::store::cursor::PageCursor,
@@ -66,12 +66,13 @@ pub(super) async fn get(
     let wanted = RangeQuery { limit: limit.0.into(), keys_only, count_only, ..wanted };
     // The cursor passes the count of the first page on.
     let bounds = PageBounds { bytes_max: PAGE_BYTES_MAX, counted: cursor.is_none() };
-    let read = state.service.page(&context, consistency.into(), &wanted, bounds).await?;
+    let read =
+        state.service.page(&context, query::consistency(consistency), &wanted, bounds).await?;
 
     let at = if wanted.revision == 0 { read.revision } else { wanted.revision };
     let count = cursor.as_ref().map_or(read.value.count, |cursor| cursor.count);
     if let Some(plus) = plus.filter(|_plus| count == 0) {
-        plus.check(&state.service, &context, Consistency::Stale.into(), at).await?;
+        plus.check(&state.service, &context, query::consistency(Consistency::Stale), at).await?;
     }
     let prefix = cursor.map(|cursor| cursor.prefix).or(prefix).unwrap_or_default();
     Ok((ResponseRevision::of_read(&read), Json(page(read.value, at, count, prefix))))

@@ -158,7 +158,7 @@ pub(super) async fn list(
 ) -> StoreResult<LockList> {
     let plus = query.prefix.plus("prefix", KeyRange::prefix);
     let prefix = query.prefix.or(query.prefix_base64, "prefix")?.unwrap_or_default();
-    let (consistency, limit) = (query.consistency.into(), query.limit.0 as usize);
+    let (consistency, limit) = (query::consistency(query.consistency), query.limit.0 as usize);
     let read = state.service.locks(&context, consistency, prefix, limit).await?;
     let (at, (locks, more)) = (ResponseRevision::of_read(&read), read.value);
     if let Some(plus) = plus.filter(|_plus| locks.is_empty()) {

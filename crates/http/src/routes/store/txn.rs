@@ -17,7 +17,7 @@ use crate::{
         large_json::{LargeJson, SentJson},
         lock::IfLock,
         named_keys::NamedKeys,
-        query::ReadQuery,
+        query::{self, ReadQuery},
     },
     response::ResponseRevision,
     state::SharedState,
@@ -38,21 +38,33 @@ pub(super) async fn post(
     state.service.authorize(&context, "txn", Access::Status).await?;
     let limits = (BODY_BYTES_MAX, ListLimits::of_txn(&state.service.settings()));
     let (form, sent) = body.read(&state, &mut context, limits, too_large).await?;
+    let txn = check(&state.service, &context, form, sent).await?;
+    let (mut deleted, mut written) = (Vec::new(), Vec::new());
+    add_changed_keys(&txn, &mut deleted, &mut written);
+    let (at, done) =
+        run(&state.service, &context, query::consistency(consistency), guard, txn).await?;
+    let response = TxnResponse { revision: done.revision, outcome: done.outcome };
+    let keys = deleted.iter().map(|range| &range.start).chain(&written).map(|key| &key[..]);
+    Ok((at, Json(Understood::new(response, describe_deletions(&deleted), keys))))
+}
+
+/// The transaction that `form` describes, unless it has a mistake.
+pub(super) async fn check(
+    service: &Service,
+    context: &RequestContext,
+    form: TxnForm,
+    sent: SentJson,
+) -> Result<Txn, Problem> {
     let txn = Txn::try_from(form)
         .map_err(|malformed| Problem::bad_request(ErrorCode::BadRequest, malformed.to_string()))?;
     // Only these few transactions are parsed a second time; the others free their text here.
     if let Some(sent) = (txn.success.is_empty() || has_doubtful_key(&txn)).then_some(sent) {
-        Box::pin(check_as_sent(&state.service, &context, sent, !txn.is_read_only())).await?;
+        Box::pin(check_as_sent(service, context, sent, !txn.is_read_only())).await?;
     }
     if let Some(key) = txn.changed_twice() {
-        return Err(changed_twice(key).into());
+        return Err(changed_twice(key));
     }
-    let (mut deleted, mut written) = (Vec::new(), Vec::new());
-    add_changed_keys(&txn, &mut deleted, &mut written);
-    let (at, done) = run(&state.service, &context, consistency.into(), guard, txn).await?;
-    let response = TxnResponse { revision: done.revision, outcome: done.outcome };
-    let keys = deleted.iter().map(|range| &range.start).chain(&written).map(|key| &key[..]);
-    Ok((at, Json(Understood::new(response, describe_deletions(&deleted), keys))))
+    Ok(txn)
 }
 
 /// Whether `txn` names a key that is empty, or that may have been decoded from plain text.
@@ -127,7 +139,7 @@ fn describe_deletions(ranges: &[KeyRange]) -> Option<String> {
     (!ranges.is_empty()).then(|| format!("delete {named}"))
 }
 
-fn too_large(excess: ListLimitError) -> Problem {
+pub(super) fn too_large(excess: ListLimitError) -> Problem {
     let too_many = |what: String| {
         let detail = format!("the transaction has {what}; nothing was done: split it");
         Problem::bad_request(ErrorCode::TooManyOperations, detail)

@@ -88,7 +88,8 @@ pub(super) async fn get(
             Problem::bad_parameter("initial", "and \"from_revision\" exclude each other").into()
         );
     }
-    let (has_initial, consistency) = (query.initial && last.is_none(), query.consistency.into());
+    let (has_initial, consistency) =
+        (query.initial && last.is_none(), query::consistency(query.consistency));
     // A watch from a future revision reports no progress.
     let silence = 2 * Duration::from_millis(query.progress_ms.0.into());
     let once = query.once.then(|| Instant::now() + silence);
