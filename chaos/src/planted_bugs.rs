@@ -386,6 +386,12 @@ pub const PLANTED_BUGS: &[PlantedBug] = &[
         rules: &[Rule::UrgentPasses],
     },
     PlantedBug {
+        name: "batch-forgets-origin",
+        summary: "a node ignores sessions and idempotency keys in a batch, and applies a retry again",
+        scenario: "isolate-the-leader",
+        rules: &[Rule::ExactlyOnce],
+    },
+    PlantedBug {
         name: "free-retries",
         summary: "a client retries when its budget is exhausted",
         scenario: "failing-dependencies",

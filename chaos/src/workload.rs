@@ -157,8 +157,15 @@ struct Clients {
 impl Clients {
     fn spawn_all(&mut self, workload: &Workload) {
         let (api, control) = (workload.api, self.control.clone());
+        // In every other run the writers are tasks of one program, whose Rust client sends batches.
+        let is_one_program = Rng::derive(self.seed, "one program", 0).percent(50);
+        let mut program = None;
         for _worker in 0..workload.writers {
-            world::spawn(key_value_client::run(self.next(api), workload.clone(), control.clone()));
+            let mut caller = self.next(api);
+            if is_one_program && !caller.is_over_etcd() {
+                caller.share_client(&mut program);
+            }
+            world::spawn(key_value_client::run(caller, workload.clone(), control.clone()));
         }
         for _holder in 0..workload.leases {
             world::spawn(lock_holder::run(self.next(api), control.clone()));

@@ -21,7 +21,7 @@ use self::{
 };
 use super::{CheckerTolerances, Coverage, Rule, Violation, fault_tolerance::tolerated};
 use crate::{
-    history::{History, Operation, Outcome},
+    history::{Call, History, Operation, Outcome},
     timeline::{Event, EventKind, FaultKind, FaultWindow, SecondsDisplay, Timeline},
 };
 
@@ -84,6 +84,8 @@ pub(crate) struct Verdict {
     pub(crate) writable_site: Option<u32>,
     /// Whether it is critical, or says that an operator has switched writes off.
     pub(crate) reports_outage: bool,
+    /// Whether it says that writes which add data are refused, and that deletions still work.
+    pub(crate) says_full: bool,
     /// The failures tolerated; `None` if no leader is known.
     pub(crate) tolerated_by_node: Option<i64>,
     pub(crate) tolerated_by_status: Option<i64>,
@@ -312,8 +314,11 @@ impl Run<'_> {
         let is_at_primary =
             |call: &&Operation| verdict.sites.get(&call.node) == Some(&verdict.primary);
         let writes = self.calls_between(since_us, verdict.at_us).filter(is_at_primary);
-        let served =
-            writes.filter(|it| it.wrote_at().is_some() && it.settled_us() <= verdict.at_us);
+        let adds_data =
+            |it: &&Operation| matches!(it.call, Call::Put { .. } | Call::CompareAndSet { .. });
+        let served = writes
+            .filter(|it| !verdict.says_full || adds_data(it))
+            .filter(|it| it.wrote_at().is_some() && it.settled_us() <= verdict.at_us);
         let mut later = self.calls_between(verdict.at_us, verdict.at_us + STILL_FAILING_US);
         own().all(|it| it.primary == verdict.primary && it.writable_site != Some(it.primary))
             && later.any(|call| is_at_primary(&call) && call.wrote_at().is_some())

@@ -91,6 +91,7 @@ impl Cluster {
                 .and_then(site_number),
             reports_outage: diagnosis.main.severity == Severity::Critical
                 || deployment.sites.iter().any(|it| it.read_only == Some(ReadOnly::Operator)),
+            says_full: diagnosis.main.state == State::Full,
             is_ready: health.is_ready(),
             says_site_closed: health.has(FactKind::SiteClosed),
             says_healthy: health.takes_writes() && health.report().checks.iter().all(|it| it.ok),

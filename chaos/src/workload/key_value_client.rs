@@ -8,7 +8,7 @@ use mainstay_world as world;
 
 use crate::{
     history::{Call, CasExpectation, Consistency, Outcome, Response, WriteIdentity},
-    workload::{ClientControl, Workload, recording_client::RecordingClient},
+    workload::{ClientControl, Workload, now_us, recording_client::RecordingClient},
 };
 
 /// Sends requests until the clients are stopped.
@@ -16,7 +16,12 @@ pub(super) async fn run(mut caller: RecordingClient, workload: Workload, control
     let mut written = 0;
     let mut seen: Option<(Bytes, u64, Bytes)> = None;
     while !control.is_stopped() {
-        let pause_ms = caller.rng.between(workload.pause_ms.clone());
+        let mut pause_ms = caller.rng.between(workload.pause_ms.clone());
+        if caller.is_shared {
+            // Calls leave together only if they are made at the same time.
+            let period_ms = workload.pause_ms.start().midpoint(*workload.pause_ms.end()).max(1);
+            pause_ms = period_ms - now_us() / 1_000 % period_ms;
+        }
         world::sleep(Duration::from_millis(pause_ms)).await;
         caller.wait_while_quiet().await;
         let key = key(caller.rng.below(workload.keys));

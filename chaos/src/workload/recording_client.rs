@@ -33,9 +33,13 @@ pub(super) struct RecordingClient {
     pub(super) number: u32,
     pub(super) rng: Rng,
     pub(super) record: SharedRunRecord,
-    /// A client for each host, and optionally one that knows all nodes.
+    /// A client for each host, and one that knows all nodes.
     of_node: Vec<Client>,
-    roaming: Option<Client>,
+    roaming: Client,
+    /// Whether calls go through `roaming`.
+    roams: bool,
+    /// Whether other clients use `roaming`, too.
+    pub(super) is_shared: bool,
     /// Set if the client uses the etcd API.
     etcd: Option<EtcdCalls>,
     node: u32,
@@ -75,7 +79,9 @@ impl RecordingClient {
         Self {
             number,
             of_node: (0..host_count).map(|node| client(&[node], false)).collect(),
-            roaming: (number % 2 == 1 || has_sites).then(|| client(&order, discover)),
+            roaming: client(&order, discover),
+            roams: number % 2 == 1 || has_sites,
+            is_shared: false,
             etcd: None,
             node: order[0],
             is_pinned: false,
@@ -89,6 +95,12 @@ impl RecordingClient {
     pub(super) fn over_etcd(mut self, host_count: u32, net: Arc<dyn Net>) -> Self {
         self.etcd = Some(EtcdCalls::new(host_count, net, self.record.clone()));
         self
+    }
+
+    /// Sends calls through the client of `program`, which the first caller provides.
+    pub(super) fn share_client(&mut self, program: &mut Option<Client>) {
+        self.roaming = program.get_or_insert_with(|| self.roaming.clone()).clone();
+        (self.roams, self.is_shared) = (true, true);
     }
 
     /// Pins the client to this node.
@@ -126,13 +138,13 @@ impl RecordingClient {
 
     /// Uses only this node from now on.
     pub(super) fn pin_to(&mut self, node: u32) {
-        self.roaming = None;
+        self.roams = false;
         self.is_pinned = true;
         self.node = node;
     }
 
     pub(super) fn client(&self) -> Client {
-        self.roaming.clone().unwrap_or_else(|| self.of_node[self.node as usize].clone())
+        if self.roams { &self.roaming } else { &self.of_node[self.node as usize] }.clone()
     }
 
     /// Whether watches and stale reads are to be left out for now.

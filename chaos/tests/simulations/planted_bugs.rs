@@ -18,7 +18,7 @@ const QUICKLY_FOUND: &str = "\
     watch-ignores-start repeat-watch-event drop-delete-at-compaction index-before-first-entry \
     renew-revoked restore-assumes-end health-ignores-damage two-repairs-at-once \
     compare-unequal-sequences any-revocation-counts forwarding-fails alarm-outlasts-repair \
-    ignore-other-site";
+    ignore-other-site batch-forgets-origin";
 
 #[test]
 #[ignore = "second tier"]

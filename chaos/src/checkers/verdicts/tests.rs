@@ -234,3 +234,12 @@ fn while_all_writes_fail_the_status_must_be_critical_and_name_no_site() {
         assert_eq!(broken(&verdicts, 10..30, None).is_empty(), is_true);
     }
 }
+
+#[test]
+fn a_status_that_says_full_while_puts_succeed_is_found() {
+    let mut verdicts = verdicts(30);
+    for verdict in &mut verdicts {
+        (verdict.writable_site, verdict.says_full) = (None, true);
+    }
+    assert_eq!(broken(&verdicts, 0..0, None), [Rule::WritesAreLocated]);
+}
