@@ -4,8 +4,8 @@
 #   scripts/build-dist.sh [--seconds N] [--packages DIR]
 #
 # First an instrumented program is built. Three nodes of it run under load for about three minutes (N
-# seconds for each load, default: 12), through the native API and through etcd's. Then the program
-# is compiled again with the collected profile. At the end the directory that contains the
+# seconds for each load, default: 12), through the native API, the Rust client and etcd's API. Then the
+# program is compiled again with the collected profile. At the end the directory that contains the
 # program is printed. With --packages, scripts/package.sh also makes a tarball, a Debian package, a
 # container image, an SBOM and checksums.
 #
@@ -44,6 +44,7 @@ echo "counting" >&2
 # Code that does not run here is optimised for size, so the loads include the archive and TLS.
 MAINSTAY_ARCHIVE="$work/archive" start_cluster
 for options in "put --clients 256 --preload" "get --clients 256" "mixed --clients 256" \
+  "put --clients 256 --api rust" "get --clients 256 --api rust" \
   "put --clients 1" "watch --clients 32" "put --clients 256 --api etcd" \
   "get --clients 256 --api etcd" "watch --clients 100 --writers 256 --api etcd"; do
   # shellcheck disable=SC2086

@@ -2,7 +2,7 @@
 # transfer, or when its disk stalls. It can also count the elections that a follower's bad link causes.
 #
 #   scripts/bench.sh failover [--rounds N] [--only SECTIONS] [--nodes N] [--etcd FILE] [--seconds N]
-#                             [--binary MAINSTAY STALLING] [--keep-logs DIRECTORY]
+#                             [--keys N] [--binary MAINSTAY STALLING] [--keep-logs DIRECTORY]
 #
 # Each section starts a new cluster of 3 or 5 real nodes (--nodes, default: 3) with default flags and
 # data in a temporary directory. SECTIONS are words of "kill transfer freeze stall loss reset"
@@ -10,7 +10,8 @@
 # after Mainstay. These three sections write through etcd's JSON gateway on both systems.
 #
 # kill: the leader is killed under continuous writes. A new write then begins at one of the other
-# nodes every 2 ms, without waiting for earlier ones, until one is acknowledged within 100 ms.
+# nodes every 2 ms, without waiting for earlier ones, until one is acknowledged within 100 ms. With
+# --keys, the store first gets that many small keys: a larger process takes longer to die.
 #
 # transfer, freeze, stall: one client that knows all endpoints writes continuously, with a timeout of
 # 100 ms for each attempt. The second program of --binary is mainstay_on_a_stalling_disk, which only
@@ -23,7 +24,7 @@
 
 # shellcheck shell=bash disable=SC2034,SC2154 # the harness reads and sets variables
 
-rounds=20 only="kill transfer freeze stall" nodes=3 seconds=300 etcd="" stalling=""
+rounds=20 only="kill transfer freeze stall" nodes=3 seconds=300 keys=0 etcd="" stalling=""
 operands=stalling read_options "$@"
 [[ "$nodes" == [35] && "$rounds $seconds" =~ ^[1-9][0-9]*\ [1-9][0-9]*$ ]] || usage
 [[ -z "$etcd" || -x "$etcd" ]] || fail "There is no etcd at $etcd; scripts/install-test-tools.sh installs one."
@@ -40,7 +41,7 @@ on_each_system() { # SECTION ROUNDS-OR-SECONDS [LAUNCHER...]
   remove_cluster
   for system in mainstay ${etcd:+etcd}; do
     background "${@:3}" python3 -B scripts/bench/elections.py "$1" "$system" "${!system}" "$work" \
-      "$MAINSTAY_PORT" "$nodes" "$2" >"$work/$1.$system"
+      "$MAINSTAY_PORT" "$nodes" "$2" "$keys" "$mainstay" >"$work/$1.$system"
     pid=$!
     wait "$pid" || fail "The section $1 failed for $system."
     await_process "$pid"

@@ -10,8 +10,9 @@
 //! of its threads would be saturated before the cluster is.
 //!
 //! Start reading at [`LoadPlan`], then at `load`, which runs the clients. `sender` sends one operation,
-//! through `http_connection` or `etcd`. `watch_load`, `checked_writes`, `kubernetes` and
-//! [`interruption`] are the other modes, and `report` prints the result.
+//! through `http_connection`, `etcd` or the Rust client.
+//! `watch_load`, `checked_writes`, `kubernetes`,
+//! `renewals` and [`interruption`] are the other modes, and `report` prints the result.
 
 mod checked_writes;
 mod etcd;
@@ -22,6 +23,7 @@ mod kubernetes;
 mod load;
 mod plan;
 mod preload;
+mod renewals;
 mod report;
 mod request;
 mod sender;
@@ -49,7 +51,8 @@ pub async fn reach_etcd(plan: &LoadPlan) -> anyhow::Result<()> {
 pub async fn measure(plan: &LoadPlan, client: &Client) -> anyhow::Result<Report> {
     match plan.mode {
         LoadMode::Watch => watch_load::run(plan, client).await,
+        LoadMode::Renew => renewals::run(plan).await,
         LoadMode::Checked => checked_writes::run(plan, client).await,
-        _ => load::run(plan).await,
+        _ => load::run(plan, client).await,
     }
 }

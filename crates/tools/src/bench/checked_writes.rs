@@ -15,6 +15,7 @@ use mainstay_client::{CallError, Client, PageRequest, PutRequest};
 use mainstay_world::{Instant, random_u64, sleep, spawn};
 
 use crate::bench::{
+    failure::Failure,
     load::{LoadState, Pacer},
     plan::LoadPlan,
     report::{LostWriteCheck, Report},
@@ -80,7 +81,7 @@ async fn write(
             Err(error) => {
                 ledger.record(key, value.clone(), WriteOutcome::Unknown);
                 // Counted outside the measured time too, because no write may fail.
-                shared.counters().failed(describe(&error));
+                shared.counters().failed(Failure::from(error).to_string());
                 sleep(RETRY_DELAY).await;
             }
         }
@@ -111,9 +112,4 @@ pub async fn compare_with_store(
             Err(_unavailable) => sleep(RETRY_DELAY).await,
         }
     }
-}
-
-/// A short text for the error.
-fn describe(error: &CallError) -> String {
-    error.code().map_or_else(|| error.failure.to_string(), str::to_owned)
 }

@@ -11,7 +11,8 @@ use mainstay_etcd_protocol::{
     etcdserverpb::{
         AuthenticateRequest, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
         WatchCreateRequest, WatchRequest, WatchResponse, auth_client::AuthClient,
-        kv_client::KvClient, request_op, watch_client::WatchClient, watch_request::RequestUnion,
+        kv_client::KvClient, lease_client::LeaseClient, request_op, watch_client::WatchClient,
+        watch_request::RequestUnion,
     },
 };
 use tonic::{Status, Streaming, codegen::http::Uri};
@@ -58,6 +59,10 @@ impl Connection {
     /// The client for any call; a page of large values may have many megabytes.
     pub(crate) fn kv_client(&self) -> KvClient<Channel> {
         self.kv().0.max_decoding_message_size(EVENTS_BYTES_MAX)
+    }
+
+    pub(crate) fn lease_client(&self) -> LeaseClient<Channel> {
+        LeaseClient::with_origin(self.channel.clone(), self.origin.clone())
     }
 
     /// Opens a stream with these watches, without waiting for their confirmations.

@@ -5,7 +5,7 @@
 
 use std::{io, time::Duration};
 
-use mainstay_client::WatchError;
+use mainstay_client::{CallError, WatchError};
 use tonic::Status;
 
 #[derive(Debug, thiserror::Error)]
@@ -20,6 +20,9 @@ pub(crate) enum Failure {
     Io(io::Error),
     #[error("no answer within {} ms", .0.as_millis())]
     TimedOut(Duration),
+    /// A call of the Rust client.
+    #[error("{}", .0.code().map_or_else(|| .0.failure.to_string(), str::to_owned))]
+    Call(#[from] CallError),
     /// A refusal of the native API, with the code of its problem document.
     #[error("{status} {code}")]
     Refused { status: u16, code: String },

@@ -10,6 +10,7 @@ use std::{
 };
 
 use indicatif::{ProgressBar, ProgressStyle};
+use mainstay_client::Client;
 use mainstay_world::{Instant, Rng, random_u64, sleep, sleep_until, spawn, whole_ms};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{
@@ -19,9 +20,9 @@ use tokio::{
 
 use crate::{
     bench::{
-        etcd::{self, EtcdKvClient},
+        etcd,
         failure::Failure,
-        plan::{LoadMode, LoadPlan},
+        plan::{LoadMode, LoadPlan, TargetApi},
         report::{LoadCounters, Report},
         sender::{Operation, OperationResult, OperationSender, RETRY_DELAY},
     },
@@ -145,10 +146,13 @@ impl LoadState {
 }
 
 /// Runs the load of `plan`.
-pub(crate) async fn run(plan: &LoadPlan) -> anyhow::Result<Report> {
+pub(crate) async fn run(plan: &LoadPlan, rust: &Client) -> anyhow::Result<Report> {
     let shared = LoadState::new(plan);
-    let threads: Vec<_> =
-        (0..plan.threads).map(|thread| on_a_thread(thread, Arc::clone(&shared))).collect();
+    let threads: Vec<_> = (0..plan.threads)
+        .map(|thread| {
+            on_a_thread(thread, Arc::clone(&shared), rust.with_options(rust.options().clone()))
+        })
+        .collect();
     let cpu = shared.show_progress().await;
     let report = shared.report(cpu);
     for thread in threads {
@@ -164,14 +168,26 @@ const fn share(count: usize, thread: usize, threads: usize) -> Range<usize> {
 }
 
 /// Runs clients on a thread with its own event loop until the load ends.
-fn on_a_thread(thread: usize, shared: Arc<LoadState>) -> JoinHandle<anyhow::Result<()>> {
+fn on_a_thread(
+    thread: usize,
+    shared: Arc<LoadState>,
+    rust: Client,
+) -> JoinHandle<anyhow::Result<()>> {
     spawn_blocking(move || {
         on_one_thread(async move {
             let plan = &shared.plan;
             let connections = share(plan.connections, thread, plan.threads);
             let mut connections =
                 etcd::shared_connections(plan, connections).await.into_iter().cycle();
-            let start = |index| spawn(client(Arc::clone(&shared), index, connections.next()));
+            let start = |index| {
+                let sender = match plan.api {
+                    TargetApi::Rust => OperationSender::through(rust.clone(), plan),
+                    TargetApi::Native | TargetApi::Etcd => {
+                        OperationSender::new(plan, index, connections.next())
+                    }
+                };
+                spawn(client(Arc::clone(&shared), index, sender))
+            };
             let clients: Vec<_> = share(plan.clients, thread, plan.threads).map(start).collect();
             for client in clients {
                 client.await?;
@@ -182,10 +198,9 @@ fn on_a_thread(thread: usize, shared: Arc<LoadState>) -> JoinHandle<anyhow::Resu
 }
 
 /// Sends operations until the load ends.
-async fn client(shared: Arc<LoadState>, index: usize, connection: Option<EtcdKvClient>) {
+async fn client(shared: Arc<LoadState>, index: usize, mut sender: OperationSender) {
     let plan = &shared.plan;
-    let (mut sender, mut random) =
-        (OperationSender::new(plan, index, connection), Rng::new(random_u64()));
+    let mut random = Rng::new(random_u64());
     let mut pace = Pacer::new(plan.rate, index, plan.clients, shared.start);
     while !shared.is_over() {
         let due = pace.next().await;
@@ -262,7 +277,7 @@ pub(crate) fn progress_bar(len: u64, template: &str) -> ProgressBar {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::bench::{TargetApi, WatchLoadOptions};
+    use crate::bench::WatchLoadOptions;
 
     fn plan() -> LoadPlan {
         LoadPlan {

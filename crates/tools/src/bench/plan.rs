@@ -44,6 +44,9 @@ pub enum LoadMode {
     /// Open --watches watches, and measure the time until one change has reached them.
     #[value(hide = true)]
     FanOut,
+    /// Each client renews --keys leases on one stream, each as soon as its last renewal is done.
+    #[value(hide = true)]
+    Renew,
 }
 
 /// The API through which the clients send their requests.
@@ -52,6 +55,8 @@ pub enum TargetApi {
     /// Mainstay's own, over HTTP/1.1.
     #[default]
     Native,
+    /// Mainstay's own, through the Rust client; the clients of a thread share one.
+    Rust,
     /// etcd's, over gRPC; the endpoints may be those of etcd.
     Etcd,
 }
@@ -125,7 +130,15 @@ impl LoadPlan {
 impl LoadMode {
     /// Whether the mode leaves keys in the store.
     pub const fn writes(self) -> bool {
-        !matches!(self, Self::Get | Self::StaleGet)
+        !matches!(self, Self::Get | Self::StaleGet | Self::Renew)
+    }
+
+    /// Whether the mode works with [`TargetApi::Rust`].
+    pub const fn can_use_rust_client(self) -> bool {
+        matches!(
+            self,
+            Self::Put | Self::Get | Self::StaleGet | Self::Mixed | Self::Cas | Self::Checked
+        )
     }
 
     /// The mode's name on the command line.

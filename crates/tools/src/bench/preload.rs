@@ -46,7 +46,7 @@ pub async fn preload(plan: &LoadPlan, client: &Client) -> anyhow::Result<()> {
                 (Arc::clone(&next), value.clone(), bar.clone(), plan.clone());
             spawn(async move {
                 let mut kv = match plan.api {
-                    TargetApi::Native => None,
+                    TargetApi::Native | TargetApi::Rust => None,
                     TargetApi::Etcd => Some(etcd::Connection::open(&plan, index).await?.kv()),
                 };
                 loop {

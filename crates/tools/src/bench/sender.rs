@@ -1,8 +1,9 @@
-//! Sends one operation at a time through either API, and moves to the next endpoint after a failure.
+//! Sends one operation at a time through any API, and moves to the next endpoint after a failure.
 
 use std::{io, time::Duration};
 
 use bytes::Bytes;
+use mainstay_client::{Client, Condition, Consistency, ErrorCode, GetRequest, PutRequest};
 use mainstay_world::timeout;
 
 use crate::bench::{
@@ -10,7 +11,7 @@ use crate::bench::{
     failure::Failure,
     http_connection::{HttpConnection, HttpResponse},
     plan::{LoadMode, LoadPlan, TargetApi},
-    request::{Request, value},
+    request::{self, Request, value},
 };
 
 /// The pause of a client after a failure, so that it does not flood a dead node with requests.
@@ -36,11 +37,14 @@ pub(crate) struct OperationSender {
     /// Its index in the list of endpoints.
     index: usize,
     link: Option<ApiConnection>,
+    /// Takes the place of the connection.
+    client: Option<Client>,
     value: Bytes,
 }
 
 enum ApiConnection {
     Native(NativeConnection),
+
     Etcd(EtcdKvClient),
 }
 
@@ -55,7 +59,17 @@ struct NativeConnection {
 impl OperationSender {
     /// A sender that uses the `shared` gRPC connection, if there is one, until its first failure.
     pub(crate) fn new(plan: &LoadPlan, index: usize, shared: Option<EtcdKvClient>) -> Self {
-        Self { index, link: shared.map(ApiConnection::Etcd), value: value(plan.value_size).into() }
+        Self {
+            index,
+            link: shared.map(ApiConnection::Etcd),
+            client: None,
+            value: value(plan.value_size).into(),
+        }
+    }
+
+    /// A sender that calls `client`, which chooses its nodes by itself.
+    pub(crate) fn through(client: Client, plan: &LoadPlan) -> Self {
+        Self { client: Some(client), ..Self::new(plan, 0, None) }
     }
 
     /// Sets the value of the following writes.
@@ -73,6 +87,9 @@ impl OperationSender {
         key: u64,
         limit: Duration,
     ) -> Result<OperationResult, Failure> {
+        if let Some(client) = &self.client {
+            return call(client, plan, operation, key, &self.value).await;
+        }
         let outcome = timeout(limit, self.exchange(plan, operation, key)).await;
         let outcome = outcome.unwrap_or(Err(Failure::TimedOut(limit)));
         if outcome.is_err() {
@@ -98,6 +115,7 @@ impl OperationSender {
             (ApiConnection::Native(native), _) => {
                 return native.exchange(operation, key, &self.value).await;
             }
+
             (ApiConnection::Etcd(kv), Operation::Get) => {
                 kv.get(key, plan.mode == LoadMode::StaleGet).await
             }
@@ -105,6 +123,49 @@ impl OperationSender {
             (ApiConnection::Etcd(_), Operation::CompareAndSet) => Err(Failure::CasUnsupported),
         };
         called.map(|()| OperationResult::Plain)
+    }
+}
+
+/// Runs an operation through the Rust client.
+async fn call(
+    client: &Client,
+    plan: &LoadPlan,
+    operation: Operation,
+    key: u64,
+    value: &Bytes,
+) -> Result<OperationResult, Failure> {
+    let key = Bytes::from(request::key(key));
+    let put = |key, condition| {
+        client.put(PutRequest { condition, ..PutRequest::new(key, value.clone()) })
+    };
+    if operation == Operation::Put {
+        put(key, None).await?;
+        return Ok(OperationResult::Plain);
+    }
+    let consistency = if plan.mode == LoadMode::StaleGet {
+        Consistency::Stale
+    } else {
+        Consistency::Linearizable
+    };
+    let found = client.get(GetRequest { consistency, ..GetRequest::new(key.clone()) }).await?.value;
+    let condition = match (operation, found) {
+        (Operation::CompareAndSet, Some(pair)) => Condition::ModRevision(pair.mod_revision),
+        (Operation::CompareAndSet, None) => Condition::Absent,
+        (_, Some(_pair)) => return Ok(OperationResult::Plain),
+        (_, None) => {
+            return Err(Failure::Refused {
+                status: 404,
+                code: ErrorCode::NotFound.as_str().to_owned(),
+            });
+        }
+    };
+    match put(key, Some(condition)).await {
+        Err(error)
+            if !error.has_code(ErrorCode::CompareFailed) && !error.has_code(ErrorCode::Exists) =>
+        {
+            Err(error.into())
+        }
+        written => Ok(OperationResult::Conditional { is_committed: written.is_ok() }),
     }
 }
 

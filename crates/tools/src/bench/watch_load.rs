@@ -43,7 +43,9 @@ type Events = BoxStream<'static, Result<Vec<u64>, Failure>>;
 pub(crate) async fn run(plan: &LoadPlan, client: &Client) -> anyhow::Result<Report> {
     let opening = async {
         match plan.api {
-            TargetApi::Native => Ok((open_native(plan, client).await?, Vec::new())),
+            TargetApi::Native | TargetApi::Rust => {
+                Ok((open_native(plan, client).await?, Vec::new()))
+            }
             TargetApi::Etcd => anyhow::Ok((open_etcd(plan).await?, open_unread(plan).await?)),
         }
     };

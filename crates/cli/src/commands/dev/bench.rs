@@ -115,7 +115,9 @@ fn parse_measured_time(text: &str) -> Result<Duration, String> {
 fn check_api(arguments: &BenchArguments) -> Result<(), UsageError> {
     let BenchArguments { api, mode, connections, streams, one_key_each, deaf, .. } = arguments;
     let why = match api {
-        TargetApi::Native if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 => {
+        TargetApi::Native | TargetApi::Rust
+            if connections.or(*streams).is_some() || *one_key_each || *deaf > 0 =>
+        {
             "--connections, --streams, --one-key-each and --deaf need --api etcd".to_owned()
         }
         TargetApi::Etcd
@@ -123,8 +125,13 @@ fn check_api(arguments: &BenchArguments) -> Result<(), UsageError> {
         {
             format!("--mode {} needs --api native", mode.name())
         }
-        TargetApi::Native if matches!(mode, LoadMode::Kubernetes | LoadMode::FanOut) => {
+        TargetApi::Native | TargetApi::Rust
+            if matches!(mode, LoadMode::Kubernetes | LoadMode::FanOut | LoadMode::Renew) =>
+        {
             format!("--mode {} needs --api etcd", mode.name())
+        }
+        TargetApi::Rust if !mode.can_use_rust_client() => {
+            format!("--mode {} needs --api native or etcd", mode.name())
         }
 
         _ => return Ok(()),
@@ -145,7 +152,7 @@ fn plan(
         _ => KEYS,
     };
     let (protocol, connections) = match arguments.api {
-        TargetApi::Native => (Protocol::Http1, arguments.clients),
+        TargetApi::Native | TargetApi::Rust => (Protocol::Http1, arguments.clients),
         TargetApi::Etcd => (Protocol::Http2, arguments.connections.unwrap_or(CONNECTIONS)),
     };
     let busy = if arguments.mode == LoadMode::Watch { arguments.writers } else { 1 };
@@ -217,11 +224,17 @@ async fn load(
 ) -> anyhow::Result<Exit> {
     // If the cluster cannot be reached, this reports it once, instead of a million failed requests.
     let (members, delete) = match plan.api {
-        TargetApi::Native => (client.cluster().await?.value.members.len(), "mainstay del"),
-        TargetApi::Etcd => reach_etcd(plan).await.map(|()| (0, "etcdctl del"))?,
+        TargetApi::Native | TargetApi::Rust => {
+            (client.cluster().await?.value.members, "mainstay del")
+        }
+        TargetApi::Etcd => reach_etcd(plan).await.map(|()| (Vec::new(), "etcdctl del"))?,
     };
-    if members > plan.endpoints.len() {
-        let (asked, all) = (plan.endpoints.len(), members);
+    // Programs send batches, and so does the benchmark unless a member is too old for them.
+    let client = &client.with_batches(
+        members.iter().all(|it| !it.version.is_empty() && !it.version.starts_with("0.1.")),
+    );
+    if members.len() > plan.endpoints.len() && plan.api != TargetApi::Rust {
+        let (asked, all) = (plan.endpoints.len(), members.len());
         let text = format!("only {asked} of {all} members get load; list all in --endpoints");
         note(&text, output);
     }
