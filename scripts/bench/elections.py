@@ -38,16 +38,11 @@ class DirectCluster(Cluster):
 
     async def leadership(self) -> tuple[int, int | None]:
         """The highest term, and the member that reports that it leads in this term."""
-        calls = (
-            self.call(it, "maintenance/status", timeout_s=1) for it in self.members
-        )
+        calls = (self.call(it, "maintenance/status", timeout_s=1) for it in self.members)
         statuses = {it: s for it, s in enumerate(await asyncio.gather(*calls)) if s}
         term = max((int(it.get("raftTerm", 0)) for it in statuses.values()), default=0)
         for member, it in statuses.items():
-            if (
-                it.get("leader") == it["header"]["member_id"]
-                and int(it["raftTerm"]) == term
-            ):
+            if it.get("leader") == it["header"]["member_id"] and int(it["raftTerm"]) == term:
                 return term, member
         return term, None
 
@@ -55,9 +50,7 @@ class DirectCluster(Cluster):
         """The lines of `mainstay detector` for the elections of later terms."""
         leader = await self.leader()
         endpoint = f"{self.host(leader)}:{self.port(leader, CLIENT)}"
-        printed = run(
-            self.program[0], "detector", "--limit=1000", f"--endpoints={endpoint}"
-        )
+        printed = run(self.program[0], "detector", "--limit=1000", f"--endpoints={endpoint}")
         elections = re.finditer(r"^election\tterm=(\d+)\t.*\n", printed, re.MULTILINE)
         return "".join(it[0] for it in elections if int(it[1]) > term)
 
@@ -78,9 +71,7 @@ class DirectCluster(Cluster):
         # `kill` would wait for the process to exit, which is part of the time to measure.
         os.kill(self.processes[leader].pid, signal.SIGKILL)
         seconds = time.monotonic() - killed  # The dying process can delay this script.
-        seconds += await self.seconds_to_write(
-            survivors, ATTEMPT_INTERVAL_S, ATTEMPT_TIMEOUT_S
-        )
+        seconds += await self.seconds_to_write(survivors, ATTEMPT_INTERVAL_S, ATTEMPT_TIMEOUT_S)
         await writer
         self.kill(leader)
         self.start(leader)
@@ -112,9 +103,7 @@ class RoutedCluster(DirectCluster):
         run("ip", "link", "set", "lo", "up")
         for member in self.members:
             command = ["unshare", "--net", "sh", "-c", "echo; exec cat"]
-            holder = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.PIPE
-            )
+            holder = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
             assert holder.stdout
             holder.stdout.readline()  # The namespace exists from here on.
             self.holders.append(holder)
@@ -153,10 +142,7 @@ class RoutedCluster(DirectCluster):
             run("tc", *words.split(), bytecode)
 
     def dropped_packets(self) -> int:
-        return sum(
-            it["drops"]
-            for it in json.loads(run("tc", "-json", "-stats", "qdisc", "show"))
-        )
+        return sum(it["drops"] for it in json.loads(run("tc", "-json", "-stats", "qdisc", "show")))
 
     def reset_connections(self, member: int, peer: int) -> int:
         """Aborts all TCP connections between two members, and returns their number."""
@@ -179,23 +165,16 @@ class RoutedCluster(DirectCluster):
                 term = max(term, reported)
                 if reported == term and leading is not None and leading != leader:
                     leader, changes = leading, changes + 1
-                    print(
-                        f"  {section}: m{leader} leads in term {term}", file=sys.stderr
-                    )
+                    print(f"  {section}: m{leader} leads in term {term}", file=sys.stderr)
 
         async def keep_resetting() -> None:
             nonlocal resets
             while time.monotonic() < end:
-                other = (
-                    follower if follower != leader else (leader + 1) % len(self.members)
-                )
+                other = follower if follower != leader else (leader + 1) % len(self.members)
                 reset = asyncio.to_thread(self.reset_connections, other, leader)
                 resets += (await asyncio.gather(reset, asyncio.sleep(1)))[0]
 
-        print(
-            f"  {section}: m{leader} leads, and m{follower} has the bad link",
-            file=sys.stderr,
-        )
+        print(f"  {section}: m{leader} leads, and m{follower} has the bad link", file=sys.stderr)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(follow_leader())
             if section == "loss":
@@ -241,15 +220,10 @@ async def main() -> None:
         else:
             for number in range(1, amount + 1):
                 ms = await cluster.failover_ms()
-                print(
-                    f"  kill     round {number:2}: {ms:8.1f} ms, {system}",
-                    file=sys.stderr,
-                )
+                print(f"  kill     round {number:2}: {ms:8.1f} ms, {system}", file=sys.stderr)
                 print(ms)
         if system == "mainstay":
-            Path(work, "elections").write_text(
-                await cluster.elections_after(first_term)
-            )
+            Path(work, "elections").write_text(await cluster.elections_after(first_term))
     finally:
         cluster.kill(*cluster.processes)
 

@@ -56,9 +56,7 @@ class NatsCluster(Cluster):
         return ["--config", str(file)]
 
     async def connect(self, member: int, inbox: str) -> Streams:
-        reader, writer = await asyncio.open_connection(
-            "127.0.0.1", self.port(member, CLIENT)
-        )
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.port(member, CLIENT))
         writer.write(f'CONNECT {{"verbose":false}}\r\nSUB {inbox} 1\r\n'.encode())
         return reader, writer
 
@@ -70,24 +68,18 @@ class NatsCluster(Cluster):
                 reader, writer = await self.connect(member, inbox)
                 with contextlib.closing(writer):
                     bucket = json.dumps(BUCKET).encode()
-                    writer.write(
-                        publication("$JS.API.STREAM.CREATE.KV_bench", inbox, bucket)
-                    )
+                    writer.write(publication("$JS.API.STREAM.CREATE.KV_bench", inbox, bucket))
                     await reader.readuntil(b'"config"')
                     writer.write(publication("$KV.bench.first", inbox, b""))
                     await reader.readuntil(b'"seq"')
                     return True
         return False
 
-    async def keep_putting(
-        self, number: int, in_flight: int, keys: int, value: bytes
-    ) -> None:
+    async def keep_putting(self, number: int, in_flight: int, keys: int, value: bytes) -> None:
         inbox = f"_INBOX.{number}"
         reader, writer = await self.connect(number % len(self.members), inbox)
         subjects = (f"$KV.bench.{key:08}" for key in random.sample(range(keys), keys))
-        puts = itertools.cycle(
-            [publication(subject, inbox, value) for subject in subjects]
-        )
+        puts = itertools.cycle([publication(subject, inbox, value) for subject in subjects])
         count = in_flight
         with contextlib.closing(writer):
             while True:
@@ -107,13 +99,9 @@ class NatsCluster(Cluster):
     ) -> float:
         """`seconds` are those of the warm-up and of the measurement."""
         async with asyncio.TaskGroup() as group:
-            shares = [
-                len(range(it, in_flight, CONNECTIONS)) for it in range(CONNECTIONS)
-            ]
+            shares = [len(range(it, in_flight, CONNECTIONS)) for it in range(CONNECTIONS)]
             tasks = [
-                group.create_task(
-                    self.keep_putting(number, share, keys, os.urandom(value_bytes))
-                )
+                group.create_task(self.keep_putting(number, share, keys, os.urandom(value_bytes)))
                 for number, share in enumerate(shares)
             ]
             await asyncio.sleep(seconds[0])

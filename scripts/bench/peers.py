@@ -37,17 +37,13 @@ async def running(system: str, round_trip_ms: int = 0) -> AsyncIterator[Cluster]
     directory = Path(WORK, "cluster")
     directory.mkdir()
     program = (
-        [ETCD]
-        if system == "etcd"
-        else [EARLIER if system == "earlier" else MAINSTAY, "serve"]
+        [ETCD] if system == "etcd" else [EARLIER if system == "earlier" else MAINSTAY, "serve"]
     )
     cluster, proxies = Cluster(program, directory, PORT), []
     if system.startswith("NATS"):
         cluster = NatsCluster([NATS], directory, PORT, syncs=system != "NATS")
     elif round_trip_ms:
-        cluster = proxied = ProxiedCluster(
-            program, directory, PORT, round_trip_ms=round_trip_ms
-        )
+        cluster = proxied = ProxiedCluster(program, directory, PORT, round_trip_ms=round_trip_ms)
         proxies = [await proxied.proxy(member) for member in proxied.members]
     try:
         for member in cluster.members:
@@ -61,9 +57,7 @@ async def running(system: str, round_trip_ms: int = 0) -> AsyncIterator[Cluster]
         shutil.rmtree(directory)
 
 
-async def bench(
-    cluster: Cluster, options: str, members: list[int] | None = None
-) -> Json:
+async def bench(cluster: Cluster, options: str, members: list[int] | None = None) -> Json:
     """The report of `mainstay bench`; an earlier version is measured with its own client."""
     program = EARLIER if cluster.program[0] == EARLIER else MAINSTAY
     endpoints = ",".join(
@@ -71,10 +65,7 @@ async def bench(
     )
     common = f"bench --output json --timeout 30s --endpoints {endpoints} --warm-up {WARM_UP_S}s"
     words = f"{common} {options}".split()
-    defaults = {
-        "MAINSTAY_SECONDS": str(SECONDS),
-        "MAINSTAY_VALUE_SIZE": str(VALUE_BYTES),
-    }
+    defaults = {"MAINSTAY_SECONDS": str(SECONDS), "MAINSTAY_VALUE_SIZE": str(VALUE_BYTES)}
     pipe = asyncio.subprocess.PIPE
     process = await asyncio.create_subprocess_exec(
         program, *words, stdout=pipe, stderr=pipe, env=defaults
@@ -98,9 +89,7 @@ async def puts(system: str) -> None:
                     in_flight, KEYS, VALUE_BYTES, (WARM_UP_S, SECONDS)
                 )
             else:
-                options = (
-                    f"{own_api(system)} --mode put --keys {KEYS} --clients {in_flight}"
-                )
+                options = f"{own_api(system)} --mode put --keys {KEYS} --clients {in_flight}"
                 rate = (await bench(cluster, options))["throughput"]
             figures[f"Puts per second, {in_flight:,} in flight"][system].append(rate)
 
@@ -108,12 +97,9 @@ async def puts(system: str) -> None:
 async def gets(system: str) -> None:
     async with running(system) as cluster:
         report = await bench(
-            cluster,
-            f"{own_api(system)} --mode get --preload --keys {KEYS} --clients 256",
+            cluster, f"{own_api(system)} --mode get --preload --keys {KEYS} --clients 256"
         )
-        figures["Linearizable gets per second, 256 in flight"][system].append(
-            report["throughput"]
-        )
+        figures["Linearizable gets per second, 256 in flight"][system].append(report["throughput"])
 
 
 async def python(system: str) -> None:
@@ -135,20 +121,13 @@ async def python(system: str) -> None:
     def batch(done: int) -> int:
         keys = (f"bench/{number % KEYS}" for number in range(done, done + BATCH))
         operations = [{"put": {"key_text": key, "value_text": value}} for key in keys]
-        return len(
-            exchange("POST", "/v1/batch", json.dumps({"operations": operations}))[
-                "results"
-            ]
-        )
+        return len(exchange("POST", "/v1/batch", json.dumps({"operations": operations}))["results"])
 
     async with running(system) as cluster:
         connection = http.client.HTTPConnection(
             "127.0.0.1", cluster.port(await cluster.leader(), CLIENT)
         )
-        for title, send in (
-            ("one at a time", single),
-            (f"in batches of {BATCH}", batch),
-        ):
+        for title, send in (("one at a time", single), (f"in batches of {BATCH}", batch)):
             done, began = 0, time.monotonic()
             while time.monotonic() < began + SECONDS:
                 done += send(done)
@@ -163,9 +142,7 @@ async def lone(system: str) -> None:
         api = "--api etcd" if system == "etcd" else "--api native"
         for mode in ("put", "get"):
             report = await bench(
-                cluster,
-                f"{api} --mode {mode} --preload --keys {KEYS} --clients 1",
-                leader,
+                cluster, f"{api} --mode {mode} --preload --keys {KEYS} --clients 1", leader
             )
             figures[f"Median latency of a lone {mode}, ms"][system].append(
                 report["latency_ms"]["p50"]
@@ -184,9 +161,7 @@ async def renewals(system: str) -> None:
         )
     async with running(system, round_trip_ms=40) as cluster:
         report = await bench(
-            cluster,
-            "--api etcd --mode renew --clients 1 --keys 10000",
-            [await cluster.leader()],
+            cluster, "--api etcd --mode renew --clients 1 --keys 10000", [await cluster.leader()]
         )
         title = "Renewals per second, one stream to the leader, 40 ms between nodes"
         figures[title][system].append(report["throughput"])
@@ -194,9 +169,7 @@ async def renewals(system: str) -> None:
 
 async def events(system: str) -> None:
     async with running(system) as cluster:
-        report = await bench(
-            cluster, "--api etcd --mode watch --clients 100 --writers 1"
-        )
+        report = await bench(cluster, "--api etcd --mode watch --clients 100 --writers 1")
         title = "Median time from a put to its event, 100 watchers, ms"
         figures[title][system].append(report["latency_ms"]["p50"])
 
@@ -204,10 +177,7 @@ async def events(system: str) -> None:
 async def resume(system: str) -> None:
     """Watches of quiet prefixes start before a long history, and each gets one event after it."""
     async with running(system) as cluster:
-        await bench(
-            cluster,
-            f"--api etcd --preload --seconds 0 --keys {HISTORY} --value-size 16",
-        )
+        await bench(cluster, f"--api etcd --preload --seconds 0 --keys {HISTORY} --value-size 16")
         port = cluster.port(await cluster.leader(), CLIENT)
         connection = await Connection.to(port)
         prefixes = [f"service/{number:04}" for number in range(RESUMED)]
@@ -217,11 +187,7 @@ async def resume(system: str) -> None:
         watchers = [await Connection.to(port) for _prefix in prefixes]
         began = time.monotonic()
         for prefix, watcher in zip(prefixes, watchers, strict=True):
-            watch = {
-                "key": b64(f"{prefix}/"),
-                "range_end": b64(f"{prefix}0"),
-                "start_revision": 2,
-            }
+            watch = {"key": b64(f"{prefix}/"), "range_end": b64(f"{prefix}0"), "start_revision": 2}
             watcher.writer.write(request("watch", "", [{"create_request": watch}]))
         async with asyncio.timeout(RESUME_TIMEOUT_S):
             for watcher in watchers:
@@ -242,9 +208,7 @@ async def locks(system: str) -> None:
             times = []
             for _ in range(count):
                 began = time.monotonic()
-                held = await connection.post(
-                    "lock/lock", {"name": b64("bench"), "lease": lease}
-                )
+                held = await connection.post("lock/lock", {"name": b64("bench"), "lease": lease})
                 await connection.post("lock/unlock", {"key": held["key"]})
                 times.append((time.monotonic() - began) * 1000)
             figures[f"Median time to acquire and release {title}, ms"][system].append(
@@ -253,27 +217,17 @@ async def locks(system: str) -> None:
 
         await measure("a new lock", ACQUISITIONS)
         await bench(
-            cluster,
-            f"--api etcd --preload --seconds 0 --keys {PAST_ACQUISITIONS} --value-size 0",
+            cluster, f"--api etcd --preload --seconds 0 --keys {PAST_ACQUISITIONS} --value-size 0"
         )
-        await connection.post(
-            "kv/deleterange", {"key": b64("bench/"), "range_end": b64("bench0")}
-        )
-        await measure(
-            f"a lock after {PAST_ACQUISITIONS:,} acquisitions", ACQUISITIONS // 10
-        )
+        await connection.post("kv/deleterange", {"key": b64("bench/"), "range_end": b64("bench0")})
+        await measure(f"a lock after {PAST_ACQUISITIONS:,} acquisitions", ACQUISITIONS // 10)
         connection.close()
 
 
 async def quiet(system: str) -> None:
     def processor_ms(cluster: Cluster) -> float:
-        files = (
-            Path(f"/proc/{process.pid}/stat") for process in cluster.processes.values()
-        )
-        ticks = sum(
-            sum(map(int, it.read_text().rpartition(")")[2].split()[11:13]))
-            for it in files
-        )
+        files = (Path(f"/proc/{process.pid}/stat") for process in cluster.processes.values())
+        ticks = sum(sum(map(int, it.read_text().rpartition(")")[2].split()[11:13])) for it in files)
         return ticks * 1000 / os.sysconf("SC_CLK_TCK")
 
     async with running(system) as cluster:
