@@ -66,7 +66,7 @@ pub struct Decimal;
 
 impl Encoding<u64> for Decimal {
     fn encode<S: Serializer>(number: &u64, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(number)
+        to.serialize_str(number.format_into(&mut core::fmt::NumBuffer::new()))
     }
 
     fn decode<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {

@@ -99,7 +99,7 @@ pub use states::{
 pub use store::{
     batch::{
         BATCH_OPERATIONS_MAX, BatchDelete, BatchGet, BatchKeepAlive, BatchOperation, BatchPut,
-        BatchRequest,
+        BatchRequest, IDEMPOTENCY_KEY_BYTES_MAX,
     },
     batch_result::{BatchDeleted, BatchFound, BatchResponse, BatchResult, BatchWritten},
     import::{ImportProgress, ImportRequest, ImportState},

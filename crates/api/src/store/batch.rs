@@ -17,6 +17,9 @@ use crate::{
 /// The most operations in a batch.
 pub const BATCH_OPERATIONS_MAX: usize = 1_000;
 
+/// The longest idempotency key, in a header or in a batch.
+pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
+
 /// Operations that run concurrently, each as if it were a request of its own.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Batch"))]

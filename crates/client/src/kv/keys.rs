@@ -16,7 +16,9 @@ use crate::{
     client::Client,
     error::{CallError, Failure, refusal},
     response::{Response, ResponseMetadata},
-    retry::{BATCHED_BYTES_MAX, Call, Reply, decode_result, malformed, unsendable},
+    retry::{
+        BATCHED_BYTES_MAX, Batchable, Call, CallKind, Reply, decode_result, malformed, unsendable,
+    },
     transport::RawResponse,
 };
 
@@ -131,11 +133,12 @@ impl Client {
     /// The present revision, by a linearizable read of `key`. It fails immediately if no endpoint is one
     /// of the primary site.
     pub(super) async fn revision_at_primary(&self, key: &Bytes) -> Result<u64, CallError> {
-        let call = Call::read(KEYS).for_key(key)?.without_awaiting_primary();
-        let response = self.call(&call.clone().accepting(StatusCode::NOT_FOUND)).await?;
+        check_key(key)?;
+        let call = Call::read(KEYS).for_key(key).without_awaiting_primary();
+        let response = self.call(&call.accepting(StatusCode::NOT_FOUND)).await?;
         let revision = ResponseMetadata::from_headers(&response.headers).revision;
         if response.status == StatusCode::NOT_FOUND {
-            absent(&call, response)?;
+            absent(response)?;
         }
         Ok(revision)
     }
@@ -145,27 +148,24 @@ impl Client {
         request: GetRequest,
         fallback: Option<Duration>,
     ) -> Result<Response<Option<KeyValue>>, CallError> {
-        let call = Call::read(KEYS).for_key(&request.key)?.number("revision", request.revision);
-        let mut call = call
-            .consistency(request.consistency)
-            .or_stale(fallback)
-            .accepting(StatusCode::NOT_FOUND);
-        call.allow_batch(request.key.len(), || fallback.is_none().then(|| request.to_operation()));
-        let response = match self.call_in_batch(&call, self.deadline()).await? {
-            Reply::Alone(response) => response,
-            Reply::Batched(endpoint, response) => {
-                return decode_result(&call, endpoint, response, |_revision, it| {
-                    Some(it.get?.pair)
+        check_key(&request.key)?;
+        let read = KeyRead { request, fallback };
+        let response = match self.call_in_batch(&read, &Origin::Unnumbered, self.deadline()).await?
+        {
+            Reply::Alone(response) => *response,
+            Reply::Batched(endpoint, mut response) => {
+                return decode_result(true, endpoint, &mut response, |_revision, it| {
+                    Some(it.get.take()?.pair)
                 });
             }
         };
         let header = ResponseMetadata::from_headers(&response.headers);
         if response.status == StatusCode::NOT_FOUND {
-            return absent(&call, response).map(|()| Response { value: None, header });
+            return absent(response).map(|()| Response { value: None, header });
         }
-        let Some(pair) = pair_of(request.key, &response) else {
+        let Some(pair) = pair_of(read.request.key, &response) else {
             let what = "the revisions of the key are missing".to_owned();
-            return Err(malformed(&call, response.endpoint, what));
+            return Err(malformed(true, response.endpoint, what));
         };
         Ok(Response { value: Some(pair), header })
     }
@@ -175,18 +175,8 @@ impl Client {
     /// # Errors
     /// [`CallError`]; if the condition does not hold, the code is `compare_failed` or `exists`.
     pub async fn put(&self, request: PutRequest) -> Result<Response<Written>, CallError> {
-        let call = Call::write(Method::PUT, KEYS).for_key(&request.key)?;
-        let call = call.number("lease", (request.lease != 0).then_some(request.lease));
-        let mut call = self.guard(call).body(request.value.clone());
-        call = match request.condition {
-            Some(Condition::ModRevision(revision)) => call.header(IF_MATCH, entity_tag(revision)),
-            Some(Condition::Absent) => call.header(IF_NONE_MATCH, HeaderValue::from_static("*")),
-            None => call,
-        };
-        call.allow_batch(request.key.len() + request.value.len(), || {
-            self.guard_operation(request.to_operation())
-        });
-        self.write_json(call, &request.origin, |revision, result| {
+        check_key(&request.key)?;
+        self.write_json(&request, &request.origin, |revision, result| {
             Some(Written { revision, created: result.put?.created })
         })
         .await
@@ -201,12 +191,8 @@ impl Client {
         request: impl Into<DeleteRequest>,
     ) -> Result<Response<Deleted>, CallError> {
         let request = request.into();
-        let mut call = self.guard(Call::write(Method::DELETE, KEYS).for_key(&request.key)?);
-        if let Some(revision) = request.if_mod_revision {
-            call = call.header(IF_MATCH, entity_tag(revision));
-        }
-        call.allow_batch(request.key.len(), || self.guard_operation(request.to_operation()));
-        self.write_json(call, &request.origin, |revision, result| {
+        check_key(&request.key)?;
+        self.write_json(&request, &request.origin, |revision, result| {
             Some(Deleted { revision, deleted: result.delete?.deleted })
         })
         .await
@@ -272,21 +258,6 @@ impl Pages {
 }
 
 impl PutRequest {
-    fn to_operation(&self) -> BatchOperation {
-        let put = BatchPut {
-            key: Some(self.key.clone().into()),
-            value: Some(self.value.clone()),
-            lease: self.lease,
-            if_mod_revision: match self.condition {
-                Some(Condition::ModRevision(revision)) => Some(revision),
-                Some(Condition::Absent) | None => None,
-            },
-            if_absent: self.condition == Some(Condition::Absent),
-            ..BatchPut::default()
-        };
-        BatchOperation { put: Some(put.into()), ..BatchOperation::default() }
-    }
-
     /// An unconditional put without a lease.
     #[must_use]
     pub fn new(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
@@ -301,14 +272,6 @@ impl PutRequest {
 }
 
 impl GetRequest {
-    fn to_operation(&self) -> BatchOperation {
-        // A larger value is read again, with a request of its own.
-        let (key, value_bytes_max) = (Some(self.key.clone().into()), Some(BATCHED_BYTES_MAX));
-        let get = BatchGet { key, key_text: None, revision: self.revision, value_bytes_max };
-        let consistency = Some(self.consistency).filter(|it| *it != Consistency::default());
-        BatchOperation { get: Some(get.into()), consistency, ..BatchOperation::default() }
-    }
-
     /// A linearizable read of the present value.
     #[must_use]
     pub fn new(key: impl Into<Bytes>) -> Self {
@@ -323,12 +286,6 @@ impl From<&str> for GetRequest {
 }
 
 impl DeleteRequest {
-    fn to_operation(&self) -> BatchOperation {
-        let (key, if_mod_revision) = (Some(self.key.clone().into()), self.if_mod_revision);
-        let delete = BatchDelete { key, key_text: None, if_mod_revision };
-        BatchOperation { delete: Some(delete.into()), ..BatchOperation::default() }
-    }
-
     /// An unconditional delete.
     #[must_use]
     pub fn new(key: impl Into<Bytes>) -> Self {
@@ -342,13 +299,117 @@ impl From<&str> for DeleteRequest {
     }
 }
 
+/// A read of one key, and how stale its response may be if no leader is reached.
+struct KeyRead {
+    request: GetRequest,
+    fallback: Option<Duration>,
+}
+
+impl Batchable for KeyRead {
+    fn kind(&self) -> CallKind {
+        CallKind::Read
+    }
+
+    fn bytes(&self) -> usize {
+        self.request.key.len()
+    }
+
+    fn needs_own_request(&self, _client: &Client) -> bool {
+        self.fallback.is_some()
+    }
+
+    fn to_call(&self, _client: &Client) -> Call {
+        let GetRequest { key, revision, consistency } = &self.request;
+        let call = Call::read(KEYS).for_key(key).number("revision", *revision);
+        call.consistency(*consistency).or_stale(self.fallback).accepting(StatusCode::NOT_FOUND)
+    }
+
+    fn to_operation(&self, _client: &Client) -> Option<BatchOperation> {
+        let GetRequest { key, revision, consistency } = &self.request;
+        // A larger value is read again, with a request of its own.
+        let (key, value_bytes_max) = (Some(key.clone().into()), Some(BATCHED_BYTES_MAX));
+        let get = BatchGet { key, key_text: None, revision: *revision, value_bytes_max };
+        let consistency = Some(*consistency).filter(|it| *it != Consistency::default());
+        Some(BatchOperation { get: Some(get.into()), consistency, ..BatchOperation::default() })
+    }
+}
+
+impl Batchable for PutRequest {
+    fn kind(&self) -> CallKind {
+        CallKind::Write
+    }
+
+    fn bytes(&self) -> usize {
+        self.key.len() + self.value.len()
+    }
+
+    fn needs_own_request(&self, client: &Client) -> bool {
+        client.is_dry_run
+    }
+
+    fn to_call(&self, client: &Client) -> Call {
+        let call = Call::write(Method::PUT, KEYS).for_key(&self.key);
+        let call = call.number("lease", (self.lease != 0).then_some(self.lease));
+        let call = client.guard(call).body(self.value.clone());
+        match self.condition {
+            Some(Condition::ModRevision(revision)) => call.header(IF_MATCH, entity_tag(revision)),
+            Some(Condition::Absent) => call.header(IF_NONE_MATCH, HeaderValue::from_static("*")),
+            None => call,
+        }
+    }
+
+    fn to_operation(&self, client: &Client) -> Option<BatchOperation> {
+        let put = BatchPut {
+            key: Some(self.key.clone().into()),
+            value: Some(self.value.clone()),
+            lease: self.lease,
+            if_mod_revision: match self.condition {
+                Some(Condition::ModRevision(revision)) => Some(revision),
+                Some(Condition::Absent) | None => None,
+            },
+            if_absent: self.condition == Some(Condition::Absent),
+            ..BatchPut::default()
+        };
+        Some(BatchOperation { put: Some(put.into()), ..client.guarded_operation() })
+    }
+}
+
+impl Batchable for DeleteRequest {
+    fn kind(&self) -> CallKind {
+        CallKind::Write
+    }
+
+    fn bytes(&self) -> usize {
+        self.key.len()
+    }
+
+    fn needs_own_request(&self, client: &Client) -> bool {
+        client.is_dry_run
+    }
+
+    fn to_call(&self, client: &Client) -> Call {
+        let call = client.guard(Call::write(Method::DELETE, KEYS).for_key(&self.key));
+        self.if_mod_revision.iter().fold(call, |call, it| call.header(IF_MATCH, entity_tag(*it)))
+    }
+
+    fn to_operation(&self, client: &Client) -> Option<BatchOperation> {
+        let (key, if_mod_revision) = (Some(self.key.clone().into()), self.if_mod_revision);
+        let delete = BatchDelete { key, key_text: None, if_mod_revision };
+        Some(BatchOperation { delete: Some(delete.into()), ..client.guarded_operation() })
+    }
+}
+
+const fn check_key(key: &[u8]) -> Result<(), CallError> {
+    if key.len() > KEY_BYTES_MAX {
+        return Err(unsendable("the key is longer than the 45056 bytes that fit into a URL"));
+    }
+    Ok(())
+}
+
 impl Call {
     /// Makes it a call for `key`.
-    fn for_key(self, key: &[u8]) -> Result<Self, CallError> {
-        if key.len() > KEY_BYTES_MAX {
-            return Err(unsendable("the key is longer than the 45056 bytes that fit into a URL"));
-        }
-        Ok(self.subject("key_base64", key))
+    fn for_key(self, key: &[u8]) -> Self {
+        self.subject("key_base64", key)
     }
 
     pub(crate) fn consistency(self, consistency: Consistency) -> Self {
@@ -368,10 +429,10 @@ fn entity_tag(revision: u64) -> HeaderValue {
 }
 
 /// Checks that a 404 response means a missing key, not an unknown route.
-fn absent(call: &Call, response: RawResponse) -> Result<(), CallError> {
+fn absent(response: RawResponse) -> Result<(), CallError> {
     match refusal(&response.endpoint, response.status, &response.body) {
         Failure::Refused(problem) if problem.code() == ErrorCode::NotFound => Ok(()),
-        failure => Err(malformed(call, response.endpoint, failure.to_string())),
+        failure => Err(malformed(true, response.endpoint, failure.to_string())),
     }
 }
 
@@ -393,7 +454,7 @@ mod tests {
     use super::*;
 
     fn key_path(key: &[u8]) -> Result<String, CallError> {
-        Call::read(KEYS).for_key(key).map(|call| call.path)
+        check_key(key).map(|()| Call::read(KEYS).for_key(key).path)
     }
 
     #[test]

@@ -9,8 +9,15 @@ use mainstay_api::{
     LeasesRevoked,
 };
 
+use mainstay_kv_types::Origin;
+
 use crate::{
-    client::Client, error::CallError, response::Response, retry::Call, write_origin::fresh_key,
+    client::Client,
+    error::CallError,
+    response::Response,
+    retry::{Batchable, Call, CallKind},
+    transport::Lane,
+    write_origin::fresh_key,
 };
 
 impl Client {
@@ -33,11 +40,11 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
     pub async fn lease_keep_alive(&self, id: u64) -> Result<Response<LeaseGranted>, CallError> {
-        let path = format!("/v1/leases/{id}/keep-alive");
-        let mut call = Call::write(Method::POST, path).repeatable();
-        let keep_alive = Some(BatchKeepAlive { id });
-        call.allow_batch(0, || Some(BatchOperation { keep_alive, ..BatchOperation::default() }));
-        self.call_json_in_batch(&call, self.deadline(), |_revision, result| result.keep_alive).await
+        let (renewal, origin) = (BatchKeepAlive { id }, Origin::Unnumbered);
+        self.call_json_in_batch(&renewal, &origin, self.deadline(), |_revision, it| {
+            it.keep_alive.take()
+        })
+        .await
     }
 
     /// Ends a lease and deletes its keys.
@@ -45,7 +52,7 @@ impl Client {
     /// # Errors
     /// [`CallError`]; the code is `lease_not_found` if the lease has ended.
     pub async fn lease_revoke(&self, id: u64) -> Result<Response<Deleted>, CallError> {
-        let call = Call::write(Method::DELETE, format!("/v1/leases/{id}"));
+        let call = Call::write(Method::DELETE, format!("/v1/leases/{id}")).in_lane(Lane::Urgent);
         self.call_json(&call.origin(&fresh_key())?).await
     }
 
@@ -86,5 +93,23 @@ impl Client {
             &Call::write(Method::DELETE, "/v1/leases").parameter("user", Some(user)).repeatable(),
         )
         .await
+    }
+}
+
+impl Batchable for BatchKeepAlive {
+    fn kind(&self) -> CallKind {
+        CallKind::Renewal
+    }
+
+    fn bytes(&self) -> usize {
+        0
+    }
+
+    fn to_call(&self, _client: &Client) -> Call {
+        Call::write(Method::POST, format!("/v1/leases/{}/keep-alive", self.id))
+    }
+
+    fn to_operation(&self, _client: &Client) -> Option<BatchOperation> {
+        Some(BatchOperation { keep_alive: Some(*self), ..BatchOperation::default() })
     }
 }

@@ -33,13 +33,11 @@ impl Client {
         self.if_lock.iter().fold(call, |call, guard| call.header(IF_LOCK, guard.clone()))
     }
 
-    /// The same for the write as an operation of a batch; `None` for a dry run.
-    pub(crate) fn guard_operation(&self, operation: BatchOperation) -> Option<BatchOperation> {
-        let if_lock = self
-            .if_lock
-            .as_ref()
-            .map(|guard| String::from_utf8_lossy(guard.as_bytes()).into_owned());
-        (!self.is_dry_run).then_some(BatchOperation { if_lock, ..operation })
+    /// An empty operation of a batch with the guard of this client. A dry run is never sent in a batch.
+    pub(crate) fn guarded_operation(&self) -> BatchOperation {
+        assert!(!self.is_dry_run, "a dry run needs a request of its own");
+        let text = |guard: &HeaderValue| String::from_utf8_lossy(guard.as_bytes()).into_owned();
+        BatchOperation { if_lock: self.if_lock.as_ref().map(text), ..BatchOperation::default() }
     }
 
     /// Who holds the lock `name`, and how many wait for it.

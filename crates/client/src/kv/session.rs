@@ -11,9 +11,7 @@
 use std::time::Duration;
 
 use http::Method;
-use mainstay_api::{
-    BatchResult, Deleted, ErrorCode, SessionOpened, TookEffect, TxnResponse, Written,
-};
+use mainstay_api::{Deleted, ErrorCode, SessionOpened, TookEffect, TxnResponse, Written};
 use mainstay_kv_types::Origin;
 use mainstay_world::{Instant, timeout};
 use serde::de::DeserializeOwned;
@@ -26,7 +24,7 @@ use crate::{
         txn::TxnRequest,
     },
     response::Response,
-    retry::Call,
+    retry::{Batchable, Call, OfResult},
     write_origin::{InFlightSequenceGuard, SessionSequencer, fresh_key},
 };
 
@@ -64,15 +62,14 @@ impl Client {
     /// Executes a write with `origin`, or with the next number of the client's own session.
     pub(crate) async fn write_json<T: DeserializeOwned>(
         &self,
-        mut call: Call,
+        request: &dyn Batchable,
         origin: &Origin,
-        of_result: fn(u64, BatchResult) -> Option<T>,
+        of_result: OfResult<T>,
     ) -> Result<Response<T>, CallError> {
         // Opening a session, if necessary, and the write share one deadline.
         let deadline = self.deadline();
         if *origin != Origin::Unnumbered || !self.options().sessions {
-            call.set_origin(origin.clone())?;
-            return self.call_json_in_batch(&call, deadline, of_result).await;
+            return self.call_json_in_batch(request, origin, deadline, of_result).await;
         }
         let mut is_last = false;
         loop {
@@ -80,8 +77,8 @@ impl Client {
                 Some(number) => Some(number),
                 None => Box::pin(self.number_in_new_session(deadline)).await?,
             };
-            call.set_origin(number.as_ref().map_or_else(fresh_key, InFlightSequenceGuard::origin))?;
-            match (self.call_json_in_batch(&call, deadline, of_result).await, number) {
+            let origin = number.as_ref().map_or_else(fresh_key, InFlightSequenceGuard::origin);
+            match (self.call_json_in_batch(request, &origin, deadline, of_result).await, number) {
                 // The session ended after its time to live without a write. The write had no
                 // effect: use a new session.
                 (Err(error), Some(number)) if has_ended(&error) && !is_last => {

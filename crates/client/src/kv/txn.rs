@@ -1,5 +1,6 @@
 //! Transactions and compaction of the native API.
 
+use bytes::Bytes;
 use http::Method;
 use mainstay_api::{
     BatchOperation, BatchResult, CompactRequest, Compacted, Consistency, TxnForm, TxnResponse,
@@ -11,7 +12,7 @@ use crate::{
     error::CallError,
     json::to_bytes,
     response::Response,
-    retry::{Call, unsendable},
+    retry::{Batchable, Call, CallKind, unsendable},
     write_origin::fresh_key,
 };
 
@@ -61,24 +62,14 @@ impl Client {
         request: TxnRequest,
         json: Vec<u8>,
     ) -> Result<Response<TxnResponse>, CallError> {
-        let call = Call::write(Method::POST, "/v1/txn").flag("force", self.is_forced);
-        let mut call = self.guard(call).consistency(request.consistency);
-        // The result of a range may be large.
-        call.allow_batch(json.len(), || {
-            let text = str::from_utf8(&json)
-                .ok()
-                .filter(|_text| !self.is_forced && !request.txn.reads_a_range())?;
-            let (txn, consistency) =
-                (Some(serde_json::from_str(text).ok()?), Some(request.consistency));
-            self.guard_operation(BatchOperation { txn, consistency, ..BatchOperation::default() })
-        });
-        let call = call.json_text(json);
-        let of_result =
-            |revision, result: BatchResult| Some(TxnResponse { revision, outcome: result.txn? });
-        if request.txn.is_read_only() {
-            self.call_json_in_batch(&call.reads_only(), self.deadline(), of_result).await
+        let written = WrittenTxn { request, json: json.into() };
+        let of_result = |revision, result: &mut BatchResult| {
+            Some(TxnResponse { revision, outcome: result.txn.take()? })
+        };
+        if written.kind() == CallKind::Read {
+            self.call_json_in_batch(&written, &Origin::Unnumbered, self.deadline(), of_result).await
         } else {
-            self.write_json(call, &request.origin, of_result).await
+            self.write_json(&written, &written.request.origin, of_result).await
         }
     }
 
@@ -89,5 +80,37 @@ impl Client {
     pub async fn compact(&self, revision: u64) -> Result<Response<Compacted>, CallError> {
         let call = Call::write(Method::POST, "/v1/compact").json(&CompactRequest { revision });
         self.call_json(&call.origin(&fresh_key())?).await
+    }
+}
+
+/// A transaction with the JSON that is sent for it.
+struct WrittenTxn {
+    request: TxnRequest,
+    json: Bytes,
+}
+
+impl Batchable for WrittenTxn {
+    fn kind(&self) -> CallKind {
+        if self.request.txn.is_read_only() { CallKind::Read } else { CallKind::Write }
+    }
+
+    fn bytes(&self) -> usize {
+        self.json.len()
+    }
+
+    fn needs_own_request(&self, client: &Client) -> bool {
+        // The result of a range may be large.
+        client.is_dry_run || client.is_forced || self.request.txn.reads_a_range()
+    }
+
+    fn to_call(&self, client: &Client) -> Call {
+        let call = Call::write(Method::POST, "/v1/txn").flag("force", client.is_forced);
+        client.guard(call).consistency(self.request.consistency).json_text(self.json.clone())
+    }
+
+    fn to_operation(&self, client: &Client) -> Option<BatchOperation> {
+        let txn = Some(serde_json::from_slice(&self.json).ok()?);
+        let consistency = Some(self.request.consistency);
+        Some(BatchOperation { txn, consistency, ..client.guarded_operation() })
     }
 }

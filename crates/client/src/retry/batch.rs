@@ -18,43 +18,58 @@ use mainstay_api::{BatchOperation, BatchRequest, BatchResult};
 use mainstay_world::{Instant, spawn, timeout};
 use tokio::{sync::oneshot, task::yield_now};
 
-use super::call::{Call, node_timeout_ms};
+use super::{
+    call::{Call, node_timeout_ms},
+    policy::CallRules,
+};
 use crate::{
     client::ClientState,
     error::{Failure, refusal},
     response::{Response, ResponseMetadata},
     transport::{
         Lane, RESPONSE_BYTES_MAX, Transport,
-        gathering::{ReplySender, WaitingCall},
+        gathering::{BatchReply, ReplySender, WaitingCall},
     },
 };
 
 /// The most turns that other tasks get to add their calls.
 const TURNS_MAX: usize = 4;
 
-/// Sends `operation` with the next batch to `transport`, and waits up to `wait` for its result.
-/// `None` if it has to be sent alone.
-pub(super) async fn attempt(
+/// An attempt that has joined the batch `id`.
+pub(super) struct Joined {
+    id: u64,
+    result: oneshot::Receiver<BatchReply>,
+}
+
+/// Adds `operation` to the next batch for `transport`.
+pub(super) fn join(
     client: &Arc<ClientState>,
     transport: &Arc<Transport>,
-    (operation, bytes): (BatchOperation, usize),
-    lane: Lane,
-    (now, wait): (Instant, Duration),
-) -> Result<Option<Response<BatchResult>>, Failure> {
-    let (reply, mut result) = oneshot::channel();
-    let call = WaitingCall { operation, deadline: now + wait, reply };
-    let (id, is_new) = transport.gathering.join(call, bytes, lane == Lane::Urgent);
+    operation: BatchOperation,
+    CallRules { lane, body_bytes, .. }: CallRules,
+    deadline: Instant,
+) -> Joined {
+    let (reply, result) = oneshot::channel();
+    let call = WaitingCall { operation, deadline, reply };
+    let (id, is_new) = transport.gathering.join(call, body_bytes, lane == Lane::Urgent);
     if is_new {
         spawn(
             Batch { client: Arc::clone(client), transport: Arc::clone(transport), id, lane }.run(),
         );
     }
-    if let Ok(Ok(result)) = timeout(wait, &mut result).await {
-        return result;
+    Joined { id, result }
+}
+
+impl Joined {
+    /// Waits up to `wait` for the result.
+    pub(super) async fn result(mut self, transport: &Transport, wait: Duration) -> BatchReply {
+        if let Ok(Ok(result)) = timeout(wait, &mut self.result).await {
+            return result;
+        }
+        self.result.close();
+        let is_unsent = transport.gathering.size_of(self.id).is_some();
+        Err(if is_unsent { transport.busy(wait) } else { transport.timed_out(wait) })
     }
-    result.close();
-    let is_unsent = transport.gathering.size_of(id).is_some();
-    Err(if is_unsent { transport.busy(wait) } else { transport.timed_out(wait) })
 }
 
 /// A batch that is gathering or in flight.
@@ -152,6 +167,7 @@ impl Batch {
         header: ResponseMetadata,
         replies: &mut [Option<ReplySender>],
     ) -> Result<(), Failure> {
+        // The beginning of a line whose end has not arrived yet.
         let mut unread = Vec::new();
         while let Some(frame) = body.frame().await {
             let lost = |source: hyper::Error| Failure::Lost {
@@ -159,18 +175,22 @@ impl Batch {
                 source: source.into(),
             };
             let data = frame.map_err(lost)?.into_data().unwrap_or_default();
-            unread.extend_from_slice(&data);
-            if unread.len() > RESPONSE_BYTES_MAX {
+            if unread.len() + data.len() > RESPONSE_BYTES_MAX {
                 return Err(
                     self.malformed(format!("a result is longer than {RESPONSE_BYTES_MAX} bytes"))
                 );
             }
-            let Some(incomplete) = data.iter().rev().position(|byte| *byte == b'\n') else {
-                continue;
-            };
-            let complete = unread.len() - incomplete;
-            deliver(&unread[..complete], header, replies).map_err(|what| self.malformed(what))?;
-            unread.drain(..complete);
+            let end = data.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            let (mut lines, incomplete) = data.split_at(end);
+            if !lines.is_empty() {
+                if !unread.is_empty() {
+                    unread.extend_from_slice(lines);
+                    lines = &unread;
+                }
+                deliver(lines, header, replies).map_err(|what| self.malformed(what))?;
+                unread.clear();
+            }
+            unread.extend_from_slice(incomplete);
         }
         Ok(())
     }
@@ -200,7 +220,9 @@ fn deliver(
         let reply = reply.ok_or("a result belongs to no operation of the batch")?;
         let _unless_cancelled = reply.send(match result.error.take() {
             Some(problem) => Err(Failure::Refused(problem)),
-            None => Ok(Some(Response { header: header.of_result(&result), value: result })),
+            None => {
+                Ok(Some(Box::new(Response { header: header.of_result(&result), value: result })))
+            }
         });
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! The request of a call, and whether it is safe to send twice.
+//! The HTTP request of a call.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -8,7 +8,7 @@ use http::{
     header::{AUTHORIZATION, CONTENT_TYPE, HOST},
 };
 use http_body_util::Full;
-use mainstay_api::{BatchOperation, TookEffect, encode_key};
+use mainstay_api::encode_key;
 use mainstay_kv_types::Origin;
 use mainstay_world::whole_ms;
 use percent_encoding::{
@@ -16,6 +16,7 @@ use percent_encoding::{
 };
 use serde::Serialize;
 
+use super::policy::{CallRules, Idempotency};
 use crate::{
     client::ClientState,
     endpoint::Endpoint,
@@ -40,13 +41,6 @@ const QUERY: &AsciiSet = &PATH.add(b'/');
 /// The longest timeout that a node accepts for a request.
 const NODE_TIMEOUT_MS_MAX: u64 = 60_000;
 
-/// The lowest bandwidth between nodes that an attempt allows for, in bytes a second.
-const BANDWIDTH_MIN: u64 = 128 * 1024;
-
-/// The most bytes of keys and values of a call in a batch. A larger call would delay the others,
-/// and base64 would cost it more than a request of its own.
-pub(crate) const BATCHED_BYTES_MAX: usize = 16 * 1024;
-
 /// A request that is not yet assigned to an endpoint.
 #[derive(Debug, Clone)]
 pub(crate) struct Call {
@@ -56,26 +50,11 @@ pub(crate) struct Call {
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Bytes,
     origin: Origin,
-    /// The same call as an operation of a batch, with its size, if it may be sent as one.
-    operation: Option<(BatchOperation, usize)>,
-    pub(super) idempotency: Idempotency,
+    pub(crate) rules: CallRules,
     /// A status that is treated as a result, although it is not a success.
     pub(super) accepted_status: Option<StatusCode>,
     /// For how long the node may wait before it responds.
     pub(super) long_poll: Duration,
-    /// Whether it waits for a primary when every endpoint is one of a standby or a closed site.
-    pub(super) awaits_primary: bool,
-}
-
-/// The effect of sending the request again.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Idempotency {
-    /// None: it is a read.
-    Read,
-    /// None: the cluster recognises the repetition, or the write is idempotent.
-    Idempotent,
-    /// It would be applied twice.
-    NotIdempotent,
 }
 
 impl Call {
@@ -94,29 +73,21 @@ impl Call {
             headers: Vec::new(),
             body: Bytes::new(),
             origin: Origin::Unnumbered,
-            operation: None,
-            idempotency,
+            rules: CallRules::new(idempotency),
             accepted_status: None,
             long_poll: Duration::ZERO,
-            awaits_primary: true,
         }
     }
 
     /// Makes it fail as soon as every endpoint has been tried, if the last one is no primary.
     pub(crate) const fn without_awaiting_primary(mut self) -> Self {
-        self.awaits_primary = false;
+        self.rules.awaits_primary = false;
         self
     }
 
     /// Marks an idempotent write.
     pub(crate) const fn repeatable(mut self) -> Self {
-        self.idempotency = Idempotency::Idempotent;
-        self
-    }
-
-    /// Marks a POST request that only reads.
-    pub(crate) const fn reads_only(mut self) -> Self {
-        self.idempotency = Idempotency::Read;
+        self.rules.idempotency = Idempotency::Idempotent;
         self
     }
 
@@ -165,6 +136,7 @@ impl Call {
     }
 
     pub(crate) fn body(mut self, body: Bytes) -> Self {
+        self.rules.body_bytes = body.len();
         self.body = body;
         self
     }
@@ -173,86 +145,27 @@ impl Call {
         self.json_text(to_bytes(body))
     }
 
-    pub(crate) fn json_text(self, body: Vec<u8>) -> Self {
+    pub(crate) fn json_text(self, body: impl Into<Bytes>) -> Self {
         let json = HeaderValue::from_static("application/json");
-        self.header(CONTENT_TYPE, json).body(Bytes::from(body))
+        self.header(CONTENT_TYPE, json).body(body.into())
     }
 
     /// Adds the identity of a write, by which the cluster recognises a repetition.
     pub(crate) fn origin(mut self, origin: &Origin) -> Result<Self, CallError> {
-        self.set_origin(origin.clone())?;
+        self.rules = self.rules.with_origin(origin)?;
+        self.origin = origin.clone();
         Ok(self)
     }
 
-    /// As [`Self::origin`], in place of any earlier one.
-    pub(crate) fn set_origin(&mut self, origin: Origin) -> Result<(), CallError> {
-        if matches!(&origin, Origin::Key(key) if HeaderValue::from_bytes(key).is_err()) {
-            return Err(unsendable("an idempotency key cannot hold control characters"));
-        }
-        if origin != Origin::Unnumbered {
-            self.idempotency = Idempotency::Idempotent;
-        }
-        self.origin = origin;
-        Ok(())
+    /// Gives it the rules and the origin of the call of which it is one attempt.
+    pub(super) fn ruled_by(self, rules: CallRules, origin: Origin) -> Self {
+        Self { origin, rules, ..self }
     }
 
-    /// Lets it be sent in a batch as `operation`, if its keys and values have few enough `bytes`.
-    pub(crate) fn allow_batch(
-        &mut self,
-        bytes: usize,
-        operation: impl FnOnce() -> Option<BatchOperation>,
-    ) {
-        if bytes <= BATCHED_BYTES_MAX {
-            self.operation = operation().map(|operation| (operation, bytes));
-        }
-    }
-
-    /// The time that a write's body may need between the nodes: to the leader, and on to the followers.
-    pub(super) fn transfer_time(&self) -> Duration {
-        let bytes = if self.is_read() { 0 } else { 2 * self.body.len() as u64 };
-        Duration::from_millis(1_000 * bytes / BANDWIDTH_MIN)
-    }
-
-    pub(super) fn is_read(&self) -> bool {
-        self.idempotency == Idempotency::Read
-    }
-
-    /// Whether it renews or revokes a lease.
-    pub(super) fn is_urgent(&self) -> bool {
-        !self.is_read() && self.path.starts_with("/v1/leases/")
-    }
-
-    pub(super) fn lane(&self) -> Lane {
-        match &self.operation {
-            _ if self.is_urgent() => Lane::Urgent,
-            Some(_) => Lane::Small,
-            None => Lane::Other,
-        }
-    }
-
-    pub(super) const fn may_be_batched(&self) -> bool {
-        self.operation.is_some()
-    }
-
-    /// The call as an operation of a batch, with its size.
-    pub(super) fn to_operation(&self) -> Option<(BatchOperation, usize)> {
-        let (mut operation, bytes) = self.operation.clone()?;
-        match &self.origin {
-            Origin::Unnumbered => {}
-            Origin::Session { session, number, lowest_awaited } => {
-                operation.session = Some(*session);
-                operation.session_number = Some(*number);
-                operation.session_lowest_awaited = Some(*lowest_awaited);
-            }
-            // A header loses the blanks around a key. The key must be the same in every attempt.
-            Origin::Key(key)
-                if key.len() <= 64 && !key.is_empty() && key.iter().all(u8::is_ascii_graphic) =>
-            {
-                operation.idempotency_key = Some(String::from_utf8_lossy(key).into_owned());
-            }
-            Origin::Key(_) => return None,
-        }
-        Some((operation, bytes))
+    /// Lets it use the connections of `lane`.
+    pub(crate) const fn in_lane(mut self, lane: Lane) -> Self {
+        self.rules.lane = lane;
+        self
     }
 
     /// The request for one endpoint, with the timeout `wait`. Every request of a client is made here,
@@ -288,11 +201,6 @@ impl Call {
             .body(Full::new(self.body.clone()))
             .map_err(|_invalid| Failure::Unsendable { what: "its path or headers are not HTTP" })
     }
-}
-
-/// The error for a call that cannot be sent.
-pub(crate) const fn unsendable(what: &'static str) -> CallError {
-    CallError { took_effect: TookEffect::No, attempts: 0, failure: Failure::Unsendable { what } }
 }
 
 /// The timeout for the node: a little shorter than the client's, so that its error still arrives.

@@ -9,10 +9,76 @@
 
 use std::{io::ErrorKind, time::Duration};
 
+use http::HeaderValue;
 use mainstay_api::{ErrorCode, Problem, ReadOnly, TookEffect};
+use mainstay_kv_types::Origin;
 
-use super::call::{Call, Idempotency};
-use crate::error::Failure;
+use crate::{
+    error::{CallError, Failure},
+    transport::Lane,
+};
+
+/// The lowest bandwidth between nodes that an attempt allows for, in bytes a second.
+const BANDWIDTH_MIN: u64 = 128 * 1024;
+
+/// What decides on the attempts of a call, whether it is sent alone or in a batch.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct CallRules {
+    pub(super) idempotency: Idempotency,
+    pub(super) lane: Lane,
+    pub(super) body_bytes: usize,
+    /// Whether it waits for a primary when every endpoint is one of a standby or a closed site.
+    pub(super) awaits_primary: bool,
+}
+
+/// The effect of sending the request again.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Idempotency {
+    /// None: it is a read.
+    Read,
+    /// None: the cluster recognises the repetition, or the write is idempotent.
+    Idempotent,
+    /// It would be applied twice.
+    NotIdempotent,
+}
+
+impl CallRules {
+    pub(super) const fn new(idempotency: Idempotency) -> Self {
+        Self { idempotency, lane: Lane::Other, body_bytes: 0, awaits_primary: true }
+    }
+
+    /// The rules for the same write with an identity, by which the cluster recognises a retry.
+    pub(super) fn with_origin(self, origin: &Origin) -> Result<Self, CallError> {
+        match origin {
+            Origin::Unnumbered => Ok(self),
+            Origin::Key(key) if HeaderValue::from_bytes(key).is_err() => {
+                Err(unsendable("an idempotency key cannot hold control characters"))
+            }
+            Origin::Key(_) | Origin::Session { .. } => {
+                Ok(Self { idempotency: Idempotency::Idempotent, ..self })
+            }
+        }
+    }
+
+    pub(crate) fn is_read(self) -> bool {
+        self.idempotency == Idempotency::Read
+    }
+
+    pub(super) fn is_urgent(self) -> bool {
+        self.lane == Lane::Urgent
+    }
+
+    /// The time that a write's body may need between the nodes: to the leader, and on to the followers.
+    pub(super) fn transfer_time(self) -> Duration {
+        let bytes = if self.is_read() { 0 } else { 2 * self.body_bytes as u64 };
+        Duration::from_millis(1_000 * bytes / BANDWIDTH_MIN)
+    }
+}
+
+/// The error for a call that cannot be sent.
+pub(crate) const fn unsendable(what: &'static str) -> CallError {
+    CallError { took_effect: TookEffect::No, attempts: 0, failure: Failure::Unsendable { what } }
+}
 
 /// What to do after a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +94,7 @@ pub(super) enum RetryDecision {
 }
 
 /// Decides what to do after `failure`, according to the table above.
-pub(super) fn decide(call: &Call, failure: &Failure) -> RetryDecision {
+pub(super) fn decide(call: CallRules, failure: &Failure) -> RetryDecision {
     let repeatable = call.idempotency != Idempotency::NotIdempotent;
     match failure {
         _ if failure.is_of_closed_site() && !call.awaits_primary => {

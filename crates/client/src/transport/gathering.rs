@@ -43,8 +43,9 @@ pub(crate) struct WaitingCall {
     pub(crate) reply: ReplySender,
 }
 
-/// Takes the result to a call; `None` tells it to send a request of its own.
-pub(crate) type ReplySender = oneshot::Sender<Result<Option<Response<BatchResult>>, Failure>>;
+/// The result of an attempt; `None` tells the call to send a request of its own.
+pub(crate) type BatchReply = Result<Option<Box<Response<BatchResult>>>, Failure>;
+pub(crate) type ReplySender = oneshot::Sender<BatchReply>;
 
 /// Counts a call as in flight until it is dropped.
 pub(crate) struct InFlightCall<'a> {

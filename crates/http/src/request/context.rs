@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, request::Parts};
 use mainstay_admin::Problem;
-use mainstay_api::{ErrorCode, decode_base64};
+use mainstay_api::{ErrorCode, IDEMPOTENCY_KEY_BYTES_MAX, decode_base64};
 use mainstay_kv::{Origin, auth::Secret};
 use mainstay_service::{Identity, Priority, Remote, RequestContext};
 use mainstay_world::Instant;
@@ -19,9 +19,6 @@ const TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
 /// The longest timeout that a client may request.
 pub(crate) const TIMEOUT_MAX_MS: u64 = 60_000;
-
-/// Longest idempotency key in bytes.
-pub(crate) const IDEMPOTENCY_KEY_BYTES_MAX: usize = 64;
 
 /// Creates the context of a request that arrived from `client` at `started`.
 pub(crate) fn read(

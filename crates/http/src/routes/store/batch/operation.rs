@@ -6,7 +6,8 @@ use bytes::Bytes;
 use mainstay_admin::Problem;
 use mainstay_api::{
     BatchDelete, BatchDeleted, BatchFound, BatchGet, BatchKeepAlive, BatchOperation, BatchPut,
-    BatchResult, BatchWritten, ErrorCode, LeaseGranted, SentKey, TookEffect, TxnForm,
+    BatchResult, BatchWritten, ErrorCode, IDEMPOTENCY_KEY_BYTES_MAX, LeaseGranted, SentKey,
+    TookEffect, TxnForm,
 };
 use mainstay_kv::{Origin, Settings};
 use mainstay_service::{
@@ -19,7 +20,7 @@ use crate::{
     key_writes::{self, Conditions, WritePrecondition},
     request::{
         RequestInfo,
-        context::{IDEMPOTENCY_KEY_BYTES_MAX, TIMEOUT_MAX_MS, numbered},
+        context::{TIMEOUT_MAX_MS, numbered},
         json,
         large_json::SentJson,
         lock,
