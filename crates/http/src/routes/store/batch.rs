@@ -152,7 +152,8 @@ async fn as_lines(mut batch: RunningBatch, as_text: bool) -> (bool, Response) {
                 before == 0 || bytes <= PART_BYTES
             };
             let count = ready.results.iter().take_while(&mut fits).count();
-            let part: Vec<_> = ready.results.drain(..count).collect();
+            let rest = ready.results.split_off(count);
+            let part = std::mem::replace(&mut ready.results, rest);
             let is_small = part.iter().all(|one| one.bytes <= INLINE_BYTES_MAX);
             let write = move || lines(&part, as_text);
             let lines = if is_small { write() } else { mainstay_world::offload(write).await };

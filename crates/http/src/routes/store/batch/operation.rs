@@ -262,10 +262,10 @@ impl Prepared {
     }
 
     /// Runs it; the result has no index yet.
-    pub(super) async fn run(self, service: &Service) -> BatchResult {
+    pub(super) fn run(self, service: &Service) -> Running<'_> {
         match self.0 {
-            Ok((context, action)) => action.run(service, context).await.unwrap_or_else(failed),
-            Err(problem) => failed(problem),
+            Ok((context, action)) => action.run(service, context),
+            Err(problem) => Box::pin(std::future::ready(Err(problem))),
         }
     }
 }

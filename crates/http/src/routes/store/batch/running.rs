@@ -5,7 +5,7 @@
 
 use std::{future::poll_fn, task::Poll};
 
-use futures_util::{StreamExt as _, stream::FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _, stream::FuturesUnordered};
 use http::Method;
 use mainstay_api::BatchResult;
 use mainstay_service::{
@@ -92,14 +92,14 @@ async fn run(
     // A node that stops waits for the batch, also after the head of a stream has left.
     let _running = RunningRequestGuard::enter(state);
     let check_bytes = state.service.result_check(context);
-    let run = async |index, operation: Prepared| BatchResult {
-        index,
-        ..operation.run(&state.service).await
-    };
     let mut running: FuturesUnordered<_> = operations
         .into_iter()
         .enumerate()
-        .map(|(index, operation)| run(index, operation))
+        .map(|(index, operation)| {
+            let numbered =
+                move |done: Result<_, _>| BatchResult { index, ..done.unwrap_or_else(failed) };
+            operation.run(&state.service).map(numbered)
+        })
         .collect();
     while !running.is_empty() {
         let (mut results, mut small_bytes) = (Vec::new(), 0);
