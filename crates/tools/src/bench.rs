@@ -9,10 +9,9 @@
 //! requests by hand to use little CPU, and reports its own CPU time. It uses all cores, since one
 //! of its threads would be saturated before the cluster is.
 //!
-//! Start reading at [`LoadPlan`], then at `load`, which runs the clients. `sender` sends one operation,
-//! through `http_connection`, `etcd` or the Rust client.
-//! `watch_load`, `checked_writes`, `kubernetes`,
-//! `renewals` and [`interruption`] are the other modes, and `report` prints the result.
+//! Start reading at [`LoadPlan`], then at `load`, which runs the clients. `sender` sends one
+//! operation, through `http_connection`, `etcd` or the Rust client. `watch_load`, `checked_writes`,
+//! `kubernetes`, `renewals` and [`interruption`] are the other modes, and `report` prints the result.
 
 mod checked_writes;
 mod etcd;

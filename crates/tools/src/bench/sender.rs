@@ -37,15 +37,15 @@ pub(crate) struct OperationSender {
     /// Its index in the list of endpoints.
     index: usize,
     link: Option<ApiConnection>,
-    /// Takes the place of the connection.
-    client: Option<Client>,
+
     value: Bytes,
 }
 
 enum ApiConnection {
     Native(NativeConnection),
-
     Etcd(EtcdKvClient),
+    /// It has its own timeouts, and survives failures.
+    Rust(Client),
 }
 
 /// A connection of the native API, with its prebuilt requests.
@@ -59,17 +59,12 @@ struct NativeConnection {
 impl OperationSender {
     /// A sender that uses the `shared` gRPC connection, if there is one, until its first failure.
     pub(crate) fn new(plan: &LoadPlan, index: usize, shared: Option<EtcdKvClient>) -> Self {
-        Self {
-            index,
-            link: shared.map(ApiConnection::Etcd),
-            client: None,
-            value: value(plan.value_size).into(),
-        }
+        Self { index, link: shared.map(ApiConnection::Etcd), value: value(plan.value_size).into() }
     }
 
     /// A sender that calls `client`, which chooses its nodes by itself.
     pub(crate) fn through(client: Client, plan: &LoadPlan) -> Self {
-        Self { client: Some(client), ..Self::new(plan, 0, None) }
+        Self { link: Some(ApiConnection::Rust(client)), ..Self::new(plan, 0, None) }
     }
 
     /// Sets the value of the following writes.
@@ -87,7 +82,7 @@ impl OperationSender {
         key: u64,
         limit: Duration,
     ) -> Result<OperationResult, Failure> {
-        if let Some(client) = &self.client {
+        if let Some(ApiConnection::Rust(client)) = &self.link {
             return call(client, plan, operation, key, &self.value).await;
         }
         let outcome = timeout(limit, self.exchange(plan, operation, key)).await;
@@ -116,6 +111,7 @@ impl OperationSender {
                 return native.exchange(operation, key, &self.value).await;
             }
 
+            (ApiConnection::Rust(_), _) => unreachable!("`send` calls the Rust client by itself"),
             (ApiConnection::Etcd(kv), Operation::Get) => {
                 kv.get(key, plan.mode == LoadMode::StaleGet).await
             }

@@ -229,10 +229,7 @@ async fn load(
         }
         TargetApi::Etcd => reach_etcd(plan).await.map(|()| (Vec::new(), "etcdctl del"))?,
     };
-    // Programs send batches, and so does the benchmark unless a member is too old for them.
-    let client = &client.with_batches(
-        members.iter().all(|it| !it.version.is_empty() && !it.version.starts_with("0.1.")),
-    );
+    let client = &client.with_batches(plan.api == TargetApi::Rust);
     if members.len() > plan.endpoints.len() && plan.api != TargetApi::Rust {
         let (asked, all) = (plan.endpoints.len(), members.len());
         let text = format!("only {asked} of {all} members get load; list all in --endpoints");
