@@ -46,7 +46,8 @@ MAINSTAY_ARCHIVE="$work/archive" start_cluster
 for options in "put --clients 256 --preload" "get --clients 256" "mixed --clients 256" \
   "put --clients 256 --api rust" "get --clients 256 --api rust" \
   "put --clients 1" "watch --clients 32" "put --clients 256 --api etcd" \
-  "get --clients 256 --api etcd" "watch --clients 100 --writers 256 --api etcd"; do
+  "get --clients 256 --api etcd" "watch --clients 100 --writers 256 --api etcd" \
+  "renew --clients 16 --keys 1 --api etcd"; do
   # shellcheck disable=SC2086
   bench --seconds "$seconds" --mode $options >/dev/null
 done

@@ -66,6 +66,11 @@ impl BatchWindow {
         }
     }
 
+    /// Whether no batch is in flight.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.permits.available_permits() == BATCHES_MAX as usize
+    }
+
     /// Waits until no batch is in flight, and admits none until the permit is dropped.
     pub(crate) async fn hold(&self) -> OwnedSemaphorePermit {
         let all = Arc::clone(&self.permits).acquire_many_owned(BATCHES_MAX).await;

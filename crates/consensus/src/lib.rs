@@ -48,6 +48,7 @@ mod planted_bugs;
 mod propose;
 mod raft;
 mod read;
+mod renewal_linger;
 mod retention;
 mod status;
 mod task_context;
@@ -82,6 +83,7 @@ pub use propose::{
     priority_lanes::ProposeOptions,
 };
 pub use raft::append_guard::AppendGuard;
+pub use renewal_linger::RenewalLinger;
 pub use retention::archive_floor::ArchiveFloor;
 pub use retention::disk_space::frees_space;
 pub use status::{

@@ -40,10 +40,11 @@ use crate::{
     propose::{
         acknowledger::{OpenGate, OutcomeSender, PendingBatchAcks},
         cancellation::CancelToken,
-        priority_lanes::{PriorityLanes, ProposeOptions, QueueDelay},
+        priority_lanes::{LINGERING_BYTES_MAX, PriorityLanes, ProposeOptions, QueueDelay},
         replicated_clock::ReplicatedClock,
     },
     raft::type_config::EncodedCommand,
+    renewal_linger::RenewalLinger,
     retention::disk_space::{LowDiskWritePolicy, is_allowed_on_full_disk},
     task_context::NodeContext,
     write_trace::WriteStage,
@@ -108,6 +109,14 @@ impl PendingProposal {
         let (reply, outcome) = oneshot::channel();
         let cancel_token = CancelToken::new();
         (Self { body, reply, cancel_token, handling, queued: Instant::now(), queue_share }, outcome)
+    }
+
+    /// Whether it renews a few leases.
+    fn is_small_renewal(&self) -> bool {
+        let is_renewal = |it: Proposal| matches!(it.command, Command::LeaseKeepAlive { .. });
+        self.handling.is_urgent
+            && self.body.len() <= LINGERING_BYTES_MAX
+            && Proposal::from_bytes(&self.body).is_ok_and(is_renewal)
     }
 
     /// Tells the caller that the proposal was not appended.
@@ -227,6 +236,8 @@ impl BatchingTask {
             previous_bytes: 0,
             write_policy: write_policy.clone(),
             linger: BatchLinger::default(),
+            renewal_linger: RenewalLinger::default(),
+            previous_renewals: 0,
             clock: None,
             tick_in_flight: None,
             settings_sent_in_term: None,
@@ -254,6 +265,9 @@ struct Batcher {
     window: BatchWindow,
     write_policy: watch::Receiver<LowDiskWritePolicy>,
     linger: BatchLinger,
+    renewal_linger: RenewalLinger,
+    /// The number of renewals that were gathered for the last batch.
+    previous_renewals: usize,
     /// The size of the last batch that was gathered.
     previous_bytes: usize,
     /// `None` until this node leads and has applied an entry of its term.
@@ -311,14 +325,40 @@ impl Batcher {
     /// Waits until another batch may be in flight, then proposes `first` together with the
     /// proposals that are waiting.
     async fn propose_batch(&mut self, first: PendingProposal) {
+        let previous_renewals = std::mem::take(&mut self.previous_renewals);
+        let renewals_in_flight = if self.window.is_empty() { 0 } else { previous_renewals };
         // Earlier batches get up to `GATHERING_MAX` to finish, so that more proposals gather.
         let permit = self.window.admit_after_earlier(GATHERING_MAX, self.previous_bytes).await;
         let may_wait = |proposal: &PendingProposal| proposal.handling.may_linger(&proposal.body);
         // Under load, waits briefly for more proposals, so that the batch is larger.
-        let batch = self.linger.start(first, &mut self.waiting.ordinary, may_wait).await;
+        let batch = if first.is_small_renewal() {
+            self.gather_renewals(first, renewals_in_flight).await
+        } else {
+            self.linger.start(first, &mut self.waiting.ordinary, may_wait).await
+        };
         self.task.node.buggify.pause(CrashPoint::BeforeBatch).await;
         let batch = self.fill_batch(batch);
         self.propose(batch, permit).await;
+    }
+
+    /// Starts a batch with the renewal `first`, which arrived while `in_flight` others were not
+    /// answered yet. It may wait for those of other nodes, but never holds up another write.
+    async fn gather_renewals(
+        &mut self,
+        first: PendingProposal,
+        in_flight: usize,
+    ) -> Vec<PendingProposal> {
+        let PriorityLanes { urgent, ordinary } = &mut self.waiting;
+        let (mut batch, unanswered) = (vec![first], in_flight + 1 + urgent.len());
+        let may_wait = PendingProposal::is_small_renewal;
+        let write = tokio::select! {
+            biased;
+            write = ordinary.recv() => write,
+            () = self.renewal_linger.gather(&mut batch, urgent, unanswered, may_wait) => None,
+        };
+        self.previous_renewals = batch.len() + urgent.len();
+        batch.extend(write);
+        batch
     }
 
     /// Hands `batch` to openraft; it counts as in flight while `permit` lives. All proposals are

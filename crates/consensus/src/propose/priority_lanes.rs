@@ -16,6 +16,9 @@ use mainstay_world::Instant;
 
 use crate::write_trace::{WriteStage, WriteStopwatch};
 
+/// The largest proposal that waits for others to join its batch.
+pub(super) const LINGERING_BYTES_MAX: usize = 4 * 1024;
+
 /// How a proposal is queued and timed.
 #[derive(Debug, Clone, Default)]
 pub struct ProposeOptions {
@@ -29,7 +32,7 @@ impl ProposeOptions {
     /// Whether a proposal may wait for others to join its batch. A large one justifies a batch of
     /// its own.
     pub(super) const fn may_linger(&self, body: &[u8]) -> bool {
-        !self.is_urgent && body.len() <= 4 * 1024
+        !self.is_urgent && body.len() <= LINGERING_BYTES_MAX
     }
 
     /// Records that `stage` of this write has ended, if the write is timed.

@@ -12,6 +12,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
+use mainstay_consensus::RenewalLinger;
 use mainstay_kv::{KeepAlive, Origin};
 use mainstay_world::{Instant, retry, timeout};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
@@ -34,9 +35,8 @@ const WAITING_MAX: usize = 16_384;
 /// A command takes no further request once it has this many leases.
 const BATCH_MAX: usize = 4_096;
 
-/// The longest wait for further requests, and for how long a busy moment makes batches wait.
-const LINGER_MAX: Duration = Duration::from_millis(2);
-const REMEMBERED_FOR: Duration = Duration::from_millis(50);
+/// A request for more leases than this does not wait for others.
+const LINGERING_LEASES_MAX: usize = 32;
 
 /// The most batches in flight.
 const IN_FLIGHT_MAX: usize = 4;
@@ -113,13 +113,24 @@ impl KeepAliveBatcher {
 
 async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive>) {
     let in_flight = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
-    let mut linger = Linger::default();
+    let mut linger = RenewalLinger::default();
     loop {
         let Ok(permit) = Arc::clone(&in_flight).acquire_owned().await else { return };
         let Some(first) = queue.recv().await else { return };
-        let unanswered = || pipeline.accounts.held(Resource::KeepAlives);
-        let by_revision =
-            grouped(linger.gather(first, &mut queue, unanswered).await, Caller::auth_revision);
+        let unanswered = pipeline.accounts.held(Resource::KeepAlives);
+        let unanswered = usize::try_from(unanswered).unwrap_or(usize::MAX);
+        let mut batch = vec![first];
+        linger
+            .gather(&mut batch, &mut queue, unanswered, |it| it.ids.len() <= LINGERING_LEASES_MAX)
+            .await;
+        let mut leases: usize = batch.iter().map(|it| it.ids.len()).sum();
+        while leases < BATCH_MAX
+            && let Ok(next) = queue.try_recv()
+        {
+            leases += next.ids.len();
+            batch.push(next);
+        }
+        let by_revision = grouped(batch, Caller::auth_revision);
         let pipeline = Arc::clone(&pipeline);
         #[expect(clippy::disallowed_methods, reason = "a task for one batch")]
         mainstay_world::spawn(async move {
@@ -128,41 +139,6 @@ async fn run(pipeline: Arc<Pipeline>, mut queue: mpsc::Receiver<PendingKeepAlive
             }
             drop(permit);
         });
-    }
-}
-
-/// Lets a batch wait briefly until it has as many requests as were recently unanswered at the same
-/// time. A commit costs as much as dozens of renewals, and a lease does not notice two
-/// milliseconds.
-#[derive(Default)]
-struct Linger {
-    most_unanswered: Option<(u64, Instant)>,
-}
-
-impl Linger {
-    async fn gather(
-        &mut self,
-        first: PendingKeepAlive,
-        queue: &mut mpsc::Receiver<PendingKeepAlive>,
-        unanswered: impl Fn() -> u64,
-    ) -> Vec<PendingKeepAlive> {
-        self.most_unanswered.take_if(|(_count, at)| at.elapsed() > REMEMBERED_FOR);
-        let wanted = self.most_unanswered.map_or(0, |(count, _at)| count);
-        let (mut leases, mut batch) = (first.ids.len(), vec![first]);
-        let filling = async {
-            while leases < BATCH_MAX
-                && ((batch.len() as u64) < wanted || !queue.is_empty())
-                && let Some(next) = queue.recv().await
-            {
-                leases += next.ids.len();
-                batch.push(next);
-            }
-        };
-        let _filled = timeout(LINGER_MAX, filling).await;
-        if unanswered() >= wanted {
-            self.most_unanswered = Some((unanswered(), Instant::now()));
-        }
-        batch
     }
 }
 
@@ -357,20 +333,6 @@ mod tests {
         assert_eq!(writes.get(), 3);
         assert_eq!(retry_if_unknown(deadline, write(u32::MAX)).await, Err(unknown()));
         assert!((9..=12).contains(&writes.get()), "{} writes", writes.get());
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_batch_waits_for_further_renewals_only_soon_after_a_busy_moment() {
-        let (mut linger, (_sender, mut queue)) = (Linger::default(), mpsc::channel(1));
-        let mut wait_with = async |unanswered: u64| {
-            let began = Instant::now();
-            linger.gather(waiting(1, 1, PAUSE), &mut queue, || unanswered).await;
-            began.elapsed()
-        };
-        assert_eq!([wait_with(1).await, wait_with(16).await], [Duration::ZERO; 2]);
-        assert_eq!(wait_with(1).await, LINGER_MAX);
-        mainstay_world::sleep(REMEMBERED_FOR).await;
-        assert_eq!(wait_with(1).await, Duration::ZERO);
     }
 
     #[tokio::test(start_paused = true)]
