@@ -319,12 +319,15 @@ impl Run<'_> {
         let served = writes
             .filter(|it| !verdict.says_full || adds_data(it))
             .filter(|it| it.wrote_at().is_some() && it.settled_us() <= verdict.at_us);
+        // A write may wait through a whole outage, so only its acknowledgement shows service.
+        let mut acknowledged_us: Vec<u64> = served.map(Operation::settled_us).collect();
+        acknowledged_us.sort_unstable();
         let mut later = self.calls_between(verdict.at_us, verdict.at_us + STILL_FAILING_US);
         own().all(|it| it.primary == verdict.primary && it.writable_site != Some(it.primary))
             && later.any(|call| is_at_primary(&call) && call.wrote_at().is_some())
             && verdict.voters.contains(&verdict.member)
             && is_continuous(since_us, own().map(|it| it.at_us), verdict.at_us)
-            && is_continuous(since_us, served.map(|write| write.invoked_us), verdict.at_us)
+            && is_continuous(since_us, acknowledged_us.into_iter(), verdict.at_us)
     }
 
     /// Whether `node` was paused together with all others of its cluster during that time. None of them

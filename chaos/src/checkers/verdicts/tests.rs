@@ -53,7 +53,16 @@ fn broken_after(
         let outcome = if failing_s.contains(&second) { Outcome::Unknown } else { created(2) };
         (second * S, second * S + S / 2, put("a", "1"), outcome)
     };
-    let mut history = history((0..30).map(write).collect());
+    broken_by(verdicts, history((0..30).map(write).collect()), failing_s, event)
+}
+
+/// As [`broken_after`], with any writes to node 0.
+fn broken_by(
+    verdicts: &[Verdict],
+    mut history: History,
+    failing_s: std::ops::Range<u64>,
+    event: Option<(u64, EventKind)>,
+) -> Vec<Rule> {
     history.operations.iter_mut().for_each(|operation| operation.node = 0);
     let mut timeline = Timeline::default();
     timeline.record(0, Some(0), EventKind::Role { role: Role::Leader, term: 1 });
@@ -242,4 +251,21 @@ fn a_status_that_says_full_while_puts_succeed_is_found() {
         (verdict.writable_site, verdict.says_full) = (None, true);
     }
     assert_eq!(broken(&verdicts, 0..0, None), [Rule::WritesAreLocated]);
+}
+
+#[test]
+fn writes_that_wait_through_an_outage_do_not_contradict_a_status_that_reports_it() {
+    let mut verdicts = verdicts(30);
+    for verdict in verdicts.iter_mut().filter(|it| (10 * S..=16 * S).contains(&it.at_us)) {
+        verdict.writable_site = None;
+    }
+    let rules_if_held_until = |until_s: u64| {
+        let write = |second: u64| {
+            let answered_s = if second < 10 { second } else { second.max(until_s) };
+            (second * S, answered_s * S + S / 2, put("a", "1"), created(2))
+        };
+        broken_by(&verdicts, history((0..30).map(write).collect()), 0..0, None)
+    };
+    assert_eq!(rules_if_held_until(15), []);
+    assert_eq!(rules_if_held_until(0), [Rule::WritesAreLocated]);
 }
