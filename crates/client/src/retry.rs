@@ -10,8 +10,8 @@ mod decode;
 mod policy;
 
 pub(crate) use self::{
-    batchable::{BATCHED_BYTES_MAX, Batchable, CallKind, OfResult, Reply, decode_result},
+    batchable::{BATCHED_BYTES_MAX, Batchable, OfResult, Reply, decode_result},
     call::Call,
     decode::malformed,
-    policy::unsendable,
+    policy::{CallKind, unsendable},
 };

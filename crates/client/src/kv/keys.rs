@@ -154,7 +154,7 @@ impl Client {
         {
             Reply::Alone(response) => *response,
             Reply::Batched(endpoint, mut response) => {
-                return decode_result(true, endpoint, &mut response, |_revision, it| {
+                return decode_result(CallKind::Read, endpoint, &mut response, |_revision, it| {
                     Some(it.get.take()?.pair)
                 });
             }
@@ -165,7 +165,7 @@ impl Client {
         }
         let Some(pair) = pair_of(read.request.key, &response) else {
             let what = "the revisions of the key are missing".to_owned();
-            return Err(malformed(true, response.endpoint, what));
+            return Err(malformed(CallKind::Read, response.endpoint, what));
         };
         Ok(Response { value: Some(pair), header })
     }
@@ -432,7 +432,7 @@ fn entity_tag(revision: u64) -> HeaderValue {
 fn absent(response: RawResponse) -> Result<(), CallError> {
     match refusal(&response.endpoint, response.status, &response.body) {
         Failure::Refused(problem) if problem.code() == ErrorCode::NotFound => Ok(()),
-        failure => Err(malformed(true, response.endpoint, failure.to_string())),
+        failure => Err(malformed(CallKind::Read, response.endpoint, failure.to_string())),
     }
 }
 

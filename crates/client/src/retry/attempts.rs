@@ -19,7 +19,7 @@ use serde::de::DeserializeOwned;
 use super::{
     call::Call,
     decode::decode_json,
-    policy::{CallRules, Idempotency, RetryDecision, decide},
+    policy::{CallKind, CallRules, Idempotency, RetryDecision, decide},
 };
 use crate::{
     client::{Client, ClientState},
@@ -185,7 +185,8 @@ impl Client {
         call: &Call,
         deadline: Instant,
     ) -> Result<Response<T>, CallError> {
-        decode_json(call.rules.is_read(), self.call_until(call, deadline).await?)
+        let kind = if call.rules.is_read() { CallKind::Read } else { CallKind::Write };
+        decode_json(kind, self.call_until(call, deadline).await?)
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
     batch,
     call::Call,
     decode::{decode_json, malformed},
-    policy::{CallRules, Idempotency},
+    policy::{CallKind, CallRules, Idempotency},
 };
 use crate::{
     client::Client,
@@ -43,14 +43,6 @@ pub(crate) trait Batchable: Sync {
 
     /// `None` if it has to be sent alone after all.
     fn to_operation(&self, client: &Client) -> Option<BatchOperation>;
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CallKind {
-    Read,
-    Write,
-    /// The renewal of a lease, which is urgent and idempotent.
-    Renewal,
 }
 
 /// The response to a [`Batchable`]. Both are boxed, which keeps the futures of calls small.
@@ -100,11 +92,10 @@ impl Client {
         deadline: Instant,
         of_result: OfResult<T>,
     ) -> Result<Response<T>, CallError> {
-        let is_read = request.kind() == CallKind::Read;
         match self.call_in_batch(request, origin, deadline).await? {
-            Reply::Alone(response) => decode_json(is_read, *response),
+            Reply::Alone(response) => decode_json(request.kind(), *response),
             Reply::Batched(endpoint, mut response) => {
-                decode_result(is_read, endpoint, &mut response, of_result)
+                decode_result(request.kind(), endpoint, &mut response, of_result)
             }
         }
     }
@@ -185,13 +176,13 @@ fn numbered(mut operation: BatchOperation, origin: &Origin) -> Option<BatchOpera
 
 /// The value in the result of an operation in a batch.
 pub(crate) fn decode_result<T>(
-    is_read: bool,
+    kind: CallKind,
     endpoint: Endpoint,
     Response { value: result, header }: &mut Response<BatchResult>,
     of_result: OfResult<T>,
 ) -> Result<Response<T>, CallError> {
     let value = result.revision.and_then(|revision| of_result(revision, result));
     let what = "the result in the batch does not fit its operation";
-    let value = value.ok_or_else(|| malformed(is_read, endpoint, what.to_owned()))?;
+    let value = value.ok_or_else(|| malformed(kind, endpoint, what.to_owned()))?;
     Ok(Response { value, header: *header })
 }

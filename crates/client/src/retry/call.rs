@@ -50,7 +50,7 @@ pub(crate) struct Call {
     headers: Vec<(HeaderName, HeaderValue)>,
     body: Bytes,
     origin: Origin,
-    pub(crate) rules: CallRules,
+    pub(super) rules: CallRules,
     /// A status that is treated as a result, although it is not a success.
     pub(super) accepted_status: Option<StatusCode>,
     /// For how long the node may wait before it responds.

@@ -3,6 +3,7 @@
 use mainstay_api::TookEffect;
 use serde::de::DeserializeOwned;
 
+use super::policy::CallKind;
 use crate::{
     endpoint::Endpoint,
     error::{CallError, Failure, problem_of},
@@ -11,7 +12,7 @@ use crate::{
 };
 
 pub(super) fn decode_json<T: DeserializeOwned>(
-    is_read: bool,
+    kind: CallKind,
     response: RawResponse,
 ) -> Result<Response<T>, CallError> {
     match serde_json::from_slice(&response.body) {
@@ -25,13 +26,13 @@ pub(super) fn decode_json<T: DeserializeOwned>(
                 attempts: 1,
                 failure: Failure::Refused(Box::new(problem)),
             },
-            _ => malformed(is_read, response.endpoint, error.to_string()),
+            _ => malformed(kind, response.endpoint, error.to_string()),
         }),
     }
 }
 
 /// The error for a successful response that cannot be decoded.
-pub(crate) fn malformed(is_read: bool, endpoint: Endpoint, what: String) -> CallError {
-    let took_effect = if is_read { TookEffect::No } else { TookEffect::Unknown };
+pub(crate) fn malformed(kind: CallKind, endpoint: Endpoint, what: String) -> CallError {
+    let took_effect = if kind == CallKind::Read { TookEffect::No } else { TookEffect::Unknown };
     CallError { took_effect, attempts: 1, failure: Failure::Malformed { endpoint, what } }
 }

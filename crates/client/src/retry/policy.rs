@@ -23,7 +23,7 @@ const BANDWIDTH_MIN: u64 = 128 * 1024;
 
 /// What decides on the attempts of a call, whether it is sent alone or in a batch.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CallRules {
+pub(super) struct CallRules {
     pub(super) idempotency: Idempotency,
     pub(super) lane: Lane,
     pub(super) body_bytes: usize,
@@ -31,9 +31,18 @@ pub(crate) struct CallRules {
     pub(super) awaits_primary: bool,
 }
 
+/// What a call does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    Read,
+    Write,
+    /// The renewal of a lease, which is urgent and idempotent.
+    Renewal,
+}
+
 /// The effect of sending the request again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Idempotency {
+pub(super) enum Idempotency {
     /// None: it is a read.
     Read,
     /// None: the cluster recognises the repetition, or the write is idempotent.
@@ -60,7 +69,7 @@ impl CallRules {
         }
     }
 
-    pub(crate) fn is_read(self) -> bool {
+    pub(super) fn is_read(self) -> bool {
         self.idempotency == Idempotency::Read
     }
 

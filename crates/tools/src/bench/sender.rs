@@ -37,7 +37,6 @@ pub(crate) struct OperationSender {
     /// Its index in the list of endpoints.
     index: usize,
     link: Option<ApiConnection>,
-
     value: Bytes,
 }
 
@@ -110,7 +109,6 @@ impl OperationSender {
             (ApiConnection::Native(native), _) => {
                 return native.exchange(operation, key, &self.value).await;
             }
-
             (ApiConnection::Rust(_), _) => unreachable!("`send` calls the Rust client by itself"),
             (ApiConnection::Etcd(kv), Operation::Get) => {
                 kv.get(key, plan.mode == LoadMode::StaleGet).await
