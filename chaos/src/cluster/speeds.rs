@@ -52,13 +52,13 @@ impl Cluster {
     }
 
     /// Sets how long a sync of the node's disk takes, for the rest of the run.
-    pub(crate) fn set_sync_time(&mut self, node: u32, ms: RangeInclusive<u64>) {
+    pub fn set_sync_time(&mut self, node: u32, ms: RangeInclusive<u64>) {
         self.usual_disks[at(node)].sync_ms = ms;
         self.apply_disk(node);
     }
 
     /// Records that links or disks have another speed from now on.
-    pub(crate) fn record_speed_change(&mut self, detail: &str) {
+    pub fn record_speed_change(&mut self, detail: &str) {
         let nodes: Vec<u32> = self.nodes().collect();
         self.record_instant_fault(FaultKind::SpeedChange, &nodes, detail);
     }

@@ -11,7 +11,7 @@ use mainstay_chaos::{
     run::{self, RunPlan, RunReport},
     scenarios::{AnyScenario, Scenario},
     timeline::{FaultKind, Role},
-    workload::{AdminOp, RevokedRight, Workload},
+    workload::{AdminOp, AdminOutcome, RevokedRight, Workload},
 };
 use mainstay_peer::message::ElectionCause;
 use mainstay_repair::RepairMode;
@@ -376,4 +376,26 @@ fn a_space_limit_holds_on_a_lagging_follower_and_after_restarts() {
         ..Workload::default()
     };
     play(Scenario { spec: |_rng| ClusterSpec::default(), script, workload, ..PLAIN });
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_fast_follower_waits_for_the_outcome_of_a_transfer_to_a_voter_with_a_slow_disk() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [leader, through, to] = begin(driver)?;
+        let slow: Vec<u32> = driver.nodes().filter(|it| ![leader, through].contains(it)).collect();
+        slow.into_iter().for_each(|node| driver.set_sync_time(node, 650..=700));
+        driver.record_speed_change("three disks need 700 ms for a sync");
+        driver.run_ms(15_000);
+        assert_eq!(driver.leader(), Some(leader));
+        let transfer = driver.send(AdminOp::Transfer { through, to: Some(to) });
+        assert_eq!(driver.wait_for_admin_op(transfer)?, AdminOutcome::Transferred(Some(to)));
+        Ok(())
+    }
+    let spec = |_rng: &mut _| ClusterSpec {
+        nodes: 5,
+        slowest: SlowestTimes { round_trip_ms: 0, sync_ms: 700 },
+        ..ClusterSpec::default()
+    };
+    play(Scenario { spec, script, ..PLAIN });
 }

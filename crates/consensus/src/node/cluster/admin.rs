@@ -43,7 +43,10 @@ impl Cluster {
                 return Err(HandOverError::AlreadyLeads { id: leader });
             }
             let link = running.peers.links.find(leader).ok_or(HandOverError::NoLeader)?;
-            match self.call_leader(&link, leadership, PeerRequest::HandOver(to), deadline).await {
+            match self
+                .call_leader(&running, &link, leadership, PeerRequest::HandOver(to), deadline)
+                .await
+            {
                 Ok(PeerResponse::HandedOver(outcome)) => outcome,
                 Err(error) if error.is_outcome_unknown() => Err(HandOverError::OutcomeUnknown),
                 Ok(_) | Err(_) => Err(HandOverError::NoLeader),
@@ -108,7 +111,7 @@ impl Cluster {
         }
         let link = leader_link(leadership, &running).ok_or(MembershipError::NoLeader)?;
         let call = PeerRequest::ChangeMembers(request.clone());
-        match self.call_leader(&link, leadership, call, deadline).await {
+        match self.call_leader(&running, &link, leadership, call, deadline).await {
             Ok(PeerResponse::MembersChanged(outcome)) => *outcome,
             Err(error) if error.is_outcome_unknown() => Err(MembershipError::OutcomeUnknown),
             Ok(_) | Err(_) => Err(MembershipError::NoLeader),
@@ -132,7 +135,13 @@ impl Cluster {
             }
             let link = leader_link(leadership, &running).ok_or(MembershipError::NoLeader)?;
             match self
-                .call_leader(&link, leadership, PeerRequest::Autopilot(limit as u64), deadline)
+                .call_leader(
+                    &running,
+                    &link,
+                    leadership,
+                    PeerRequest::Autopilot(limit as u64),
+                    deadline,
+                )
                 .await
             {
                 Ok(PeerResponse::Autopilot(state)) => *state,
@@ -146,6 +155,7 @@ impl Cluster {
     /// deadline. If that node is deposed meanwhile, it gets only a short grace period to respond.
     async fn call_leader(
         &self,
+        running: &RaftNode,
         link: &PeerLink,
         seen: KnownLeader,
         call: PeerRequest,
@@ -154,7 +164,11 @@ impl Cluster {
         let leadership = self.core.signals.leadership.subscribe();
         let called = CalledLeader { node: link.node_id, seen, leadership };
         let call = link.forward.call_within(&call, deadline.since(Instant::now()));
-        let deposed_grace = link.times().timeouts().hand_over() / 2;
+        // A leader that has transferred leadership responds after the election, which takes as long
+        // as the disks and links of the other voters need.
+        let links = running.peers.links.all();
+        let longest = links.iter().map(|link| link.times().timeouts().hand_over()).max();
+        let deposed_grace = longest.unwrap_or_default() / 2;
         let when_deposed = || ();
         called.response(call, deposed_grace, when_deposed).await
     }
