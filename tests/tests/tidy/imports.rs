@@ -17,7 +17,15 @@ type Segments = Vec<String>;
 /// The layers of `consensus`, lowest first: a module imports from its own layer and those before it.
 /// Modules that are not listed are above all layers.
 const LAYERS: &[&[&str]] = &[
-    &["batch_linger", "batch_window", "error", "planted_bugs", "status", "write_trace"],
+    &[
+        "batch_linger",
+        "batch_window",
+        "error",
+        "planted_bugs",
+        "renewal_linger",
+        "status",
+        "write_trace",
+    ],
     &["raft"],
     &["apply"],
     &["network"],

@@ -1,4 +1,4 @@
-//! Decodes successful responses.
+//! Decodes the body of a successful response, and reports one that is malformed.
 
 use mainstay_api::TookEffect;
 use serde::de::DeserializeOwned;
