@@ -27,6 +27,7 @@ BATCH = 100
 HISTORY, RESUMED = 750_000, 500
 RESUME_TIMEOUT_S = 120
 PAST_ACQUISITIONS, ACQUISITIONS = 500_000, 200
+DELETED_AT_A_TIME = 50_000
 # The figures of each round, by measurement and system.
 figures: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
 
@@ -219,7 +220,10 @@ async def locks(system: str) -> None:
         await bench(
             cluster, f"--api etcd --preload --seconds 0 --keys {PAST_ACQUISITIONS} --value-size 0"
         )
-        await connection.post("kv/deleterange", {"key": b64("bench/"), "range_end": b64("bench0")})
+        # In parts, because etcd times out on one large deletion on a slow machine.
+        for end in range(DELETED_AT_A_TIME, PAST_ACQUISITIONS + 1, DELETED_AT_A_TIME):
+            part = {"key": b64("bench/"), "range_end": b64(f"bench/{end:08}")}
+            await connection.post("kv/deleterange", part)
         await measure(f"a lock after {PAST_ACQUISITIONS:,} acquisitions", ACQUISITIONS // 10)
         connection.close()
 
