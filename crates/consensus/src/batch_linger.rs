@@ -12,11 +12,11 @@ use tokio::sync::mpsc;
 
 /// The size from which a batch is large, and for how long it is remembered.
 const LARGE: usize = 32;
-const REMEMBERED_FOR: Duration = Duration::from_millis(50);
+pub(crate) const REMEMBERED_FOR: Duration = Duration::from_millis(50);
 
 /// The longest wait, and the most requests that are waited for.
-const LINGER_MAX: Duration = Duration::from_millis(2);
-const WANTED_MAX: usize = 128;
+pub(crate) const LINGER_MAX: Duration = Duration::from_millis(2);
+pub(crate) const WANTED_MAX: usize = 128;
 
 /// The size of the largest recent batch of one queue.
 #[derive(Debug, Default)]
@@ -43,15 +43,7 @@ impl BatchLinger {
         let wanted = WANTED_MAX.min(largest / 2);
         let mut batch = vec![first];
         if 1 + queue.len() < wanted {
-            let filling = async {
-                while batch.len() < wanted
-                    && batch.last().is_some_and(may_wait)
-                    && let Some(next) = queue.recv().await
-                {
-                    batch.push(next);
-                }
-            };
-            let _filled = world::timeout(LINGER_MAX, filling).await;
+            wait_until_filled(&mut batch, queue, wanted, may_wait).await;
         }
         // Yielding lets requests that have already arrived at a socket join the batch, but costs a
         // system call. That does not pay while requests arrive one at a time.
@@ -67,6 +59,25 @@ impl BatchLinger {
         }
         batch
     }
+}
+
+/// Adds requests from `queue` to `batch` until it has `wanted`, for up to [`LINGER_MAX`]. A request
+/// for which `may_wait` is false ends the wait.
+pub(crate) async fn wait_until_filled<T>(
+    batch: &mut Vec<T>,
+    queue: &mut mpsc::Receiver<T>,
+    wanted: usize,
+    may_wait: fn(&T) -> bool,
+) {
+    let filling = async {
+        while batch.len() < wanted
+            && batch.last().is_some_and(may_wait)
+            && let Some(next) = queue.recv().await
+        {
+            batch.push(next);
+        }
+    };
+    let _filled = world::timeout(LINGER_MAX, filling).await;
 }
 
 #[cfg(test)]

@@ -5,17 +5,10 @@
 //! does this for its clients, and the leader for the nodes. Otherwise they would fall into groups
 //! that take turns, each with a commit of its own.
 
-use std::time::Duration;
-
-use mainstay_world::{Instant, timeout};
+use mainstay_world::Instant;
 use tokio::sync::mpsc;
 
-/// The longest wait, and the most renewals that are waited for.
-const LINGER_MAX: Duration = Duration::from_millis(2);
-const WANTED_MAX: usize = 128;
-
-/// For how long a busy moment makes batches wait.
-const REMEMBERED_FOR: Duration = Duration::from_millis(50);
+use crate::batch_linger::{REMEMBERED_FOR, WANTED_MAX, wait_until_filled};
 
 /// The most renewals of one queue that were recently unanswered at the same time.
 #[derive(Debug, Default)]
@@ -36,15 +29,7 @@ impl RenewalLinger {
     ) {
         self.most_unanswered.take_if(|(_count, at)| at.elapsed() > REMEMBERED_FOR);
         let wanted = WANTED_MAX.min(self.most_unanswered.map_or(0, |(count, _at)| count));
-        let filling = async {
-            while batch.len() < wanted
-                && batch.last().is_some_and(may_wait)
-                && let Some(next) = queue.recv().await
-            {
-                batch.push(next);
-            }
-        };
-        let _filled = timeout(LINGER_MAX, filling).await;
+        wait_until_filled(batch, queue, wanted, may_wait).await;
         let unanswered = unanswered.max(batch.len() + queue.len());
         if unanswered >= wanted {
             self.most_unanswered = Some((unanswered, Instant::now()));
@@ -54,7 +39,10 @@ impl RenewalLinger {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::batch_linger::LINGER_MAX;
 
     #[tokio::test(start_paused = true)]
     async fn a_batch_waits_for_further_renewals_only_soon_after_a_busy_moment() {
