@@ -49,7 +49,8 @@ impl Cluster {
     }
 
     /// Whether one of those two faults waits for its node to apply an entry.
-    pub(crate) fn has_pending_store_fault(&self) -> bool {
+    #[must_use]
+    pub fn has_pending_store_fault(&self) -> bool {
         self.hosts.iter().any(|host| host.hook.has_pending_fault())
     }
 

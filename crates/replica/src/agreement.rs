@@ -201,7 +201,12 @@ impl CopyMark {
 
     /// Whether the state is an unconfirmed copy, or is about to be replaced by one.
     pub fn is_set(&self) -> bool {
-        self.from_index.lock().is_some()
+        self.unconfirmed_since().is_some()
+    }
+
+    /// While the mark is set: the first log index at which a confirmation removes it.
+    pub fn unconfirmed_since(&self) -> Option<u64> {
+        *self.from_index.lock()
     }
 
     /// Sets the mark, before a snapshot up to the entry `index` is received.

@@ -82,6 +82,15 @@ impl HashHistory {
         })
     }
 
+    /// The oldest few checkpoints of each level that are not before `index`. They are several,
+    /// because another member's batches have ended elsewhere, so it lacks some of them.
+    pub fn since(&self, index: u64) -> impl Iterator<Item = HashCheckpoint> {
+        self.levels.iter().flat_map(move |level| {
+            let first = level.partition_point(|checkpoint| checkpoint.index < index);
+            level.range(first..).take(LAST_ENTRIES).copied()
+        })
+    }
+
     /// The hash after the entry `index`, if it is kept.
     pub fn hash_at(&self, index: u64) -> Option<u128> {
         self.upto(index).find(|checkpoint| checkpoint.index == index).map(|found| found.hash)
@@ -112,6 +121,15 @@ mod tests {
             assert_eq!(common.map(|common| common.index), Some(nearest));
         }
         assert_eq!(ahead.hash_at(100_001), None);
+    }
+
+    #[test]
+    fn the_oldest_checkpoints_since_an_entry_come_from_every_level_that_has_some() {
+        let history = history(200, 100);
+        let since = |index| history.since(index).map(|found| found.index).collect::<Vec<_>>();
+        assert_eq!(since(95), [95, 96, 97, 98, 99, 100, 128, 192, 128, 192]);
+        assert_eq!(since(200), [200]);
+        assert_eq!(history.since(201).next(), None);
     }
 
     #[test]

@@ -5,11 +5,12 @@ use std::{assert_matches, collections::BTreeSet};
 
 use mainstay_chaos::{
     checkers::Rule,
-    cluster::{ClusterSpec, SlowestTimes},
+    cluster::{ClusterSpec, FaultId, SlowestTimes},
     driver::{ScenarioDriver, WaitTimeout},
     history::{Call, Outcome, WriteIdentity},
     run::{self, RunPlan, RunReport},
     scenarios::{AnyScenario, Scenario},
+    simulated::disk::DiskDamage,
     timeline::{FaultKind, Role},
     workload::{AdminOp, AdminOutcome, RevokedRight, Workload},
 };
@@ -28,8 +29,12 @@ const PLAIN: Scenario = Scenario {
 
 /// Runs the scenario, which must break no rule.
 fn play(scenario: Scenario) -> RunReport {
+    play_seed(scenario, 1)
+}
+
+fn play_seed(scenario: Scenario, seed: u64) -> RunReport {
     let scenario = AnyScenario::Code(Box::leak(Box::new(scenario)));
-    let report = run::run(RunPlan { scenario, seed: 1, planted: None, log: false });
+    let report = run::run(RunPlan { scenario, seed, planted: None, log: false });
     let violations: Vec<_> = report.violations.iter().map(ToString::to_string).collect();
     assert!(violations.is_empty(), "{}", violations.join("\n"));
     report
@@ -329,12 +334,55 @@ fn a_disputing_leader_hands_over_if_it_has_purged_what_the_third_voter_needs() {
         driver.end(wrong);
         Ok(())
     }
-    play(Scenario {
-        spec: |_rng| ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() },
-        workload: |_rng| Workload { value_bytes: 200, ..Workload::default() },
-        script,
-        ..PLAIN
-    });
+    play(Scenario { script, ..SHORT_LOGS });
+}
+
+/// Three nodes that soon purge their logs.
+const SHORT_LOGS: Scenario = Scenario {
+    spec: |_rng| ClusterSpec { log_bytes_min: 8 * 1024, ..ClusterSpec::default() },
+    workload: |_rng| Workload { value_bytes: 200, ..Workload::default() },
+    ..PLAIN
+};
+
+/// Cuts `lagging` off until it needs a snapshot from `leader`. Then the store of `wrong` goes wrong,
+/// and that node is cut off before it is compared. Returns the partitions of these two.
+fn isolate_both_followers(
+    driver: &mut ScenarioDriver,
+    [leader, lagging, wrong]: [u32; 3],
+) -> Result<[FaultId; 2], WaitTimeout> {
+    let lagging_cut = driver.inject(Fault::Partition, &[lagging]);
+    driver.wait("purge", 20_000, |driver| {
+        driver.state(leader).and_then(|it| it.purged) > driver.state(lagging).and_then(|it| it.last)
+    })?;
+    let _ends_with_the_run = driver.apply_wrongly(wrong);
+    driver.wait("entry that goes wrong", 5_000, |driver| !driver.has_pending_store_fault())?;
+    Ok([lagging_cut, driver.inject(Fault::Partition, &[wrong])])
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_voter_that_has_copied_a_state_from_before_a_divergence_breaks_the_tie() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let nodes @ [_leader, _copy, wrong] = begin(driver)?;
+        let [copy_cut, wrong_cut] = isolate_both_followers(driver, nodes)?;
+        driver.end(copy_cut);
+        driver.wait_for_writes(5)?;
+        // A restart cannot put this store right, so the node needs the others' verdict and snapshot.
+        driver.damage_file(wrong, DiskDamage::UnreadableSector, "snapshot-").expect("a snapshot");
+        driver.end(wrong_cut);
+        driver.wait("verdict on the wrong store", 5_000, |driver| {
+            driver.damage(wrong).iter().any(|damage| damage.affects_store())
+        })?;
+        driver.wait("repair", 20_000, |driver| {
+            driver.state(wrong).is_some() && driver.damage(wrong).is_empty()
+        })?;
+        driver.heal();
+        driver.wait_for_writes(5)
+    }
+    // With some seeds, a checkpoint that every round compares happens to lie before the divergence.
+    for seed in 1..=3 {
+        play_seed(Scenario { script, ..SHORT_LOGS }, seed);
+    }
 }
 
 #[test]

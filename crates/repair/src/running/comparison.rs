@@ -9,7 +9,9 @@
 //! A round first asks only as many voters as form a majority with this member, because they nearly
 //! always agree with it. If they do not, it asks all.
 //!
-//! A voter whose state is an unconfirmed copy of another one's says so, and confirms nothing.
+//! A voter whose state is an unconfirmed copy of another one's says so, and confirms nothing. It
+//! also asks about its oldest checkpoints: once any state since the copy is confirmed, the entries
+//! that it has applied by itself make it a second opinion, even if the voters differ by now.
 //!
 //! If voters differ and no hash has a majority, the state is *contested*. If that lasts, it becomes
 //! a *dispute*, which stops writes.
@@ -209,10 +211,11 @@ impl ComparisonTask {
     }
 
     /// Chooses the *checkpoints* (log indexes, each with the store's hash there) at which the next
-    /// round compares hashes: this node's newest ones, and those that each lagging voter has
-    /// already reached. There are none if the voters have agreed on the newest state, unless
-    /// `is_hurried` says that a caller waits for a confirmation.
+    /// round compares hashes: this node's newest ones, those that each lagging voter has already
+    /// reached, and the first ones of an unconfirmed copy. There are none if the voters have agreed
+    /// on the newest state, unless `is_hurried` says that a caller waits for a confirmation.
     fn question(&self, is_hurried: bool) -> Question {
+        let copied_at = self.store.agreement().copy.unconfirmed_since();
         let history = self.store.hashes();
         let mut checkpoints = Vec::new();
         if is_hurried || history.newest() != self.agreed {
@@ -221,6 +224,7 @@ impl ComparisonTask {
                 checkpoints.extend(history.upto(applied));
             }
             checkpoints.extend(history.upto(u64::MAX));
+            checkpoints.extend(copied_at.into_iter().flat_map(|index| history.since(index)));
         }
         checkpoints.sort_unstable_by_key(|checkpoint| Reverse(checkpoint.index));
         checkpoints.dedup();
@@ -386,7 +390,8 @@ impl ComparisonTask {
     /// Acts on the store hashes that the intact voters gave at the log indexes of `checkpoints`
     /// (newest first), and publishes the result.
     ///
-    /// - If a majority has this node's hash, the checkpoint is noted as agreed.
+    /// - If a majority has this node's hash, the checkpoint is noted as agreed. Agreement at any
+    ///   checkpoint since a copied snapshot confirms that copy, whatever the newer ones say.
     /// - If a majority has another hash, this node reports its own store as damaged.
     /// - If voters differ and no hash has a majority, a *contest* begins or continues. A contest
     ///   that lasts becomes a *dispute*, which stops writes. A majority for any hash ends both.
@@ -402,6 +407,9 @@ impl ComparisonTask {
         let Tally { verdicts, matching_index, dissenters } =
             self.tally(checkpoints, responses, voters);
         let agreement = self.store.agreement().clone();
+        if let Some((agreed, _verdict)) = verdicts.iter().find(|it| it.1 == Verdict::Agreed) {
+            agreement.copy.confirm(agreed.index).await;
+        }
         let mut confirmed_sequence = None;
         let contest_start = self.contested.as_ref().map(|contest| contest.index);
         let predates_contest = |index: u64| contest_start.is_some_and(|start| index < start);
@@ -414,7 +422,6 @@ impl ComparisonTask {
             // Agreement on a state from before the contest does not settle it.
             Some((checkpoint, Verdict::Agreed)) if !predates_contest(checkpoint.index) => {
                 self.agreed = Some(checkpoint);
-                agreement.copy.confirm(checkpoint.index).await;
                 self.end_dispute();
                 // `matching_index` is the newest index at which another voter has the same hash. A
                 // sole voter is a majority by itself, which confirms nothing.
