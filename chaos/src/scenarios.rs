@@ -55,11 +55,11 @@ use crate::{
     workload::Workload,
 };
 
-pub use self::file::FileScenario;
 pub(crate) use self::{
     built_in_files::text_of,
     file::{NOT_MODELLED, STEPS_EPISODE},
 };
+pub use self::{file::FileScenario, swarm::end_dispute};
 
 /// A scenario in Rust.
 pub struct Scenario {

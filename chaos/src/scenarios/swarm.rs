@@ -270,8 +270,9 @@ fn has_wrong_store(driver: &ScenarioDriver) -> bool {
 }
 
 /// Follows the runbook if a dispute outlasts the faults, as it does when the voter that could decide
-/// needs a snapshot (ADR 29): restarts one disputing voter after the other.
-fn end_dispute(driver: &mut ScenarioDriver) {
+/// needs a snapshot (ADR 29): restarts one disputing voter after the other. If a voter then cannot
+/// start, the operator accepts the data of the others, and restarts them once more.
+pub fn end_dispute(driver: &mut ScenarioDriver) {
     let before = driver.acknowledged();
     // Writes alone do not show that it is over: they go on for the first second of a dispute.
     let is_over =
@@ -284,13 +285,18 @@ fn end_dispute(driver: &mut ScenarioDriver) {
         driver.wait("dispute", DISPUTE_MS_MAX, |it| is_over(it) || !disputing(it).is_empty());
     let Some(first) = disputing(driver).first().copied() else { return };
     let _ends_below = driver.record_dispute(first);
-    let mut restarted = Vec::new();
-    while driver.wait("end of the dispute", DISPUTE_MS_MAX, is_over).is_err() {
-        let Some(node) = disputing(driver).into_iter().find(|it| !restarted.contains(it)) else {
-            break;
-        };
-        driver.kill_and_restart(node);
-        restarted.push(node);
+    let restart_in_turn = |driver: &mut ScenarioDriver| {
+        let mut restarted = Vec::new();
+        while driver.wait("end of the dispute", DISPUTE_MS_MAX, is_over).is_err() {
+            let next = disputing(driver).into_iter().find(|it| !restarted.contains(it));
+            let Some(node) = next else { break };
+            driver.kill_and_restart(node);
+            restarted.push(node);
+        }
+    };
+    restart_in_turn(driver);
+    if driver.nodes().any(|node| driver.state(node).is_none()) {
+        restart_in_turn(driver);
     }
     driver.heal();
 }

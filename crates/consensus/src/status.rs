@@ -147,7 +147,9 @@ impl ReadOnlyReason {
             }
             Self::Disputed => {
                 "bring missing voters back; if that does not end it, restart one voter after the \
-                 other, which loads its store from its disk again"
+                 other, which loads its store from its disk again; if a voter has lost its data and \
+                 cannot start, nothing can confirm the data of the others: restore a backup, or \
+                 restart them once more to go on with their data, which may be wrong"
             }
         }
     }

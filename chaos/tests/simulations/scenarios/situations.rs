@@ -9,7 +9,7 @@ use mainstay_chaos::{
     driver::{ScenarioDriver, WaitTimeout},
     history::{Call, Outcome, WriteIdentity},
     run::{self, RunPlan, RunReport},
-    scenarios::{AnyScenario, Scenario},
+    scenarios::{AnyScenario, Scenario, end_dispute},
     simulated::disk::DiskDamage,
     timeline::{FaultKind, Role},
     workload::{AdminOp, AdminOutcome, RevokedRight, Workload},
@@ -383,6 +383,55 @@ fn a_voter_that_has_copied_a_state_from_before_a_divergence_breaks_the_tie() {
     for seed in 1..=3 {
         play_seed(Scenario { script, ..SHORT_LOGS }, seed);
     }
+}
+
+/// Brings about a dispute that no hash can decide: one voter has copied the leader's state from after
+/// the divergence, and the wrong one has a damaged snapshot. That one is the node with the highest
+/// number, which the operator restarts last. Returns the leader, the copy and the wrong node.
+fn begin_undecidable_dispute(driver: &mut ScenarioDriver) -> Result<[u32; 3], WaitTimeout> {
+    let wrong = 2;
+    if begin(driver)?[0] == wrong {
+        let transfer = driver.send(AdminOp::Transfer { through: wrong, to: Some(0) });
+        driver.wait_for_admin_op(transfer)?;
+    }
+    let leader = driver.wait_for_leader()?;
+    let nodes = [leader, 1 - leader, wrong];
+    let [copy_cut, wrong_cut] = isolate_both_followers(driver, nodes)?;
+    let snapshot = driver.send(AdminOp::TakeSnapshot { node: leader });
+    driver.wait_for_admin_op(snapshot)?;
+    driver.end(copy_cut);
+    driver.wait_for_writes(5)?;
+    driver.end(wrong_cut);
+    driver.wait("dispute of all", 10_000, |it| it.nodes().all(|node| it.is_disputed(node)))?;
+    driver.damage_file(wrong, DiskDamage::UnreadableSector, "snapshot-").expect("a snapshot");
+    Ok(nodes)
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_dispute_goes_on_when_the_voter_that_differs_has_lost_its_store() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [leader, copy, wrong] = begin_undecidable_dispute(driver)?;
+        driver.kill_and_restart(wrong);
+        driver.run_ms(10_000);
+        assert!(driver.is_disputed(leader) && driver.is_disputed(copy), "it may have been right");
+        assert!(driver.state(wrong).is_none(), "a disputed state is not passed on");
+        end_dispute(driver);
+        driver.wait_for_writes(5)
+    }
+    play(Scenario { script, ..SHORT_LOGS });
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_advice_ends_a_dispute_in_which_a_restart_costs_the_last_voter_its_store() {
+    fn script(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
+        let [.., wrong] = begin_undecidable_dispute(driver)?;
+        end_dispute(driver);
+        driver.wait("start of the last voter", 20_000, |driver| driver.state(wrong).is_some())?;
+        driver.wait_for_writes(5)
+    }
+    play(Scenario { script, ..SHORT_LOGS });
 }
 
 #[test]

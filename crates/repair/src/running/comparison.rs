@@ -429,7 +429,9 @@ impl ComparisonTask {
                     confirmed_sequence = Some(checkpoint.sequence);
                 }
             }
-            // This round has decided nothing. A dispute continues until a majority ends it.
+            // This round has decided nothing. A dispute continues until a majority ends it. If the
+            // voter that differed has lost its store, none ever will, but that store may have been
+            // the right one. So only an operator ends such a dispute, by restarting this node.
             _ if agreement.is_disputed() => {}
             // A contest that is not a dispute yet also ends once every voter that gave another
             // hash has stopped being a voter, or has reported its own store as damaged.
