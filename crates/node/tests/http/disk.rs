@@ -1,17 +1,18 @@
 //! What clients see when the disk is full or fails.
 
 use std::{
-    assert_matches, io,
+    assert_matches, fs, io,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Duration,
 };
 
 use mainstay_node::ExitReason;
 use mainstay_world::{Disk, DiskCall, DiskInterposer, DiskIntervention, InterposedDisk};
 
-use crate::harness::{Node, with_node_on};
+use crate::harness::{Node, in_fast_time, with_node_on};
 
 /// The faults that are currently injected into the disk.
 #[derive(Debug, Default)]
@@ -99,4 +100,36 @@ fn a_node_whose_disk_failed_serves_from_memory_and_asks_to_be_started_again() {
     });
     assert_matches!(reason, ExitReason::StorageFailed { .. });
     assert_eq!(reason.exit_code(), 74);
+}
+
+#[test]
+fn root_can_save_the_only_copy_after_the_node_has_stopped_serving_stale_reads() {
+    let trouble = Arc::new(Trouble::default());
+    with_node_on(troubled(&trouble), async |node: Node| {
+        node.put("/v1/kv/a", "1").await;
+        node.put("/v1/auth/users/root", r#"{"password":"x"}"#).await;
+        node.put("/v1/auth/users/root/roles/root", "").await;
+        assert_eq!(node.post("/v1/auth/enable", "").await.status, 200);
+        // `root:x` in base64.
+        let root = [("authorization", "Basic cm9vdDp4"), ("mainstay-timeout-ms", "500")];
+        trouble.failing.store(true, Ordering::Relaxed);
+        fs::remove_dir_all(node.directory.path()).expect("is removed");
+        node.until("the node knows that it has the only copy", async |node| {
+            node.send("PUT", "/v1/kv/a", &root, "2").await;
+            let report = node.send("GET", "/v1/node/report", &root[..1], "").await;
+            report.json()["facts"].to_string().contains("only_copy")
+        })
+        .await;
+
+        node.until("the node no longer trusts its permissions", async |node| {
+            in_fast_time(mainstay_world::sleep(Duration::from_secs(30))).await;
+            let read = node.send("GET", "/v1/kv/a?consistency=stale", &root[..1], "").await;
+            read.status == 503 && read.code() == "cut_off"
+        })
+        .await;
+        let saved = node.send("GET", "/v1/snapshot?consistency=stale", &root[..1], "").await;
+        assert_eq!(saved.status, 200, "{:?}", saved.body);
+        assert_eq!(node.get("/v1/snapshot?consistency=stale").await.status, 401);
+        node
+    });
 }

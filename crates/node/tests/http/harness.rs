@@ -22,7 +22,7 @@ pub(crate) struct Node {
     pub(crate) scope: Scope,
     stop: Option<oneshot::Sender<()>>,
     task: JoinHandle<Result<ExitReason, RunError>>,
-    _directory: tempfile::TempDir,
+    pub(crate) directory: tempfile::TempDir,
 }
 
 /// The response of a node.
@@ -149,7 +149,7 @@ impl Node {
         };
         let scope = Scope::production();
         let task = mainstay_world::spawn(scope.clone().run(Box::pin(running)));
-        let node = Self { address, history, scope, stop: Some(stop), task, _directory: directory };
+        let node = Self { address, history, scope, stop: Some(stop), task, directory };
         node.until("the node is ready", async |node| {
             match node.try_send("GET", "/health/ready", &[], Bytes::new()).await {
                 Some(response) => response.status == StatusCode::OK,

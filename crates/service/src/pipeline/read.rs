@@ -171,7 +171,8 @@ impl Pipeline {
         access: Access<'_>,
         freshness: Freshness,
     ) -> Result<bool, ServiceError> {
-        if freshness != Freshness::Linearizable {
+        // Administration must work during an outage, above all saving the only copy of the store.
+        if freshness != Freshness::Linearizable && !matches!(access, Access::Administer) {
             self.authorizer.check_freshness()?;
         }
         let in_force = self.replica.auth_revision_if_enabled();
