@@ -135,13 +135,15 @@ fn disputed_leader(driver: &mut ScenarioDriver) -> Result<(), WaitTimeout> {
     let node = begin(driver)?;
     let away = driver.other_node(node);
     let cut = driver.inject(Fault::Partition, &[away]);
+    let voters: Vec<u32> = driver.nodes().filter(|voter| *voter != away).collect();
+    // A voter that still had those entries would take over, and let the third node break the tie.
     driver.wait("purge of what the third node needs", 10_000, |driver| {
-        driver.state(node).and_then(|it| it.purged) > driver.state(away).and_then(|it| it.last)
+        let needed = driver.state(away).and_then(|it| it.last);
+        voters.iter().all(|voter| driver.state(*voter).and_then(|it| it.purged) > needed)
     })?;
     let fault = driver.apply_wrongly(node);
     // The store shrinks, so a snapshot of the wrong state is due before the writes stop.
     driver.send(AdminOp::Compact { through: node });
-    let voters: Vec<u32> = driver.nodes().filter(|voter| *voter != away).collect();
     driver.wait("dispute of the two", DISPUTED_WITHIN_MS, |driver| {
         voters.iter().all(|voter| driver.is_disputed(*voter))
     })?;
