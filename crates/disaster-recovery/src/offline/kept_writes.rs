@@ -15,7 +15,7 @@ use mainstay_world::with_causes;
 
 use crate::{
     ArchiveError, EncryptionKeys, OwnArchive, ProgressReporter, TimeLines,
-    archive::write_text::line,
+    archive::{lineage::ChainEnding, write_text::line},
     offline::{
         new_cluster::comparison::{Comparison, StatePlace, cluster_ids},
         quorum_loss::{QuorumRecovery, RecoveryError, open_directory},
@@ -155,8 +155,12 @@ async fn kept_in_archive(
     let store = &directory.survivor.store;
     let cluster_id = directory.best().reading.directory().cluster_id;
     let Some(line) = lines.of_clusters(&cluster_ids(store, cluster_id)) else { return Ok(None) };
-    let compared = Comparison::of_directory(lines, line, directory).await?;
     let own = StatePlace::of(store, cluster_id).chain;
+    // Without the end of the directory's chain, writes that were kept would be listed as lost.
+    if let ChainEnding::Unknown(error) = lines.survey().chain(own).ending().await? {
+        return Err(error);
+    }
+    let compared = Comparison::of_directory(lines, line, directory).await?;
     if line.last_chain.is_some_and(|last| last.id == own) && !compared.archive_has_more {
         return Ok(None);
     }

@@ -303,6 +303,19 @@ async fn a_cluster_that_encrypts_its_backups_is_saved_in_plain_text_only_on_requ
 }
 
 #[tokio::test]
+async fn lost_writes_are_not_listed_without_the_key_of_the_archive() {
+    let commands = CommandLine::new(PROGRAM);
+    let (mut cluster, keys, id) = encrypting(&commands).await;
+    cluster.kill_all().await;
+    let list = ["lost-writes", "--data-dir", &text(&cluster[0].plan.data_dir)];
+    let refused = commands.run(&list).await;
+    assert_refused(&refused, FAILED, &[&id, "no key file"]);
+    assert_eq!(refused.stdout, "");
+    let listed = commands.run(&[&list[..], &[KEY_FILE, &keys]].concat()).await;
+    assert_refused(&listed, FAILED, &["no lost writes"]);
+}
+
+#[tokio::test]
 async fn the_stored_example_of_encrypted_format_1_is_read_with_its_report_of_lost_writes() {
     let commands = CommandLine::new(PROGRAM);
     unpack(EXAMPLE, commands.directory());
