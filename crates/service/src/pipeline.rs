@@ -27,7 +27,7 @@ use std::{
 };
 
 use mainstay_consensus::{Cluster, Log, Replica};
-use mainstay_kv::{Command, Outcome};
+use mainstay_kv::{Command, Outcome, Refusal};
 use mainstay_world::{self as world, History, Instant, World};
 
 use parking_lot::Mutex;
@@ -66,6 +66,8 @@ pub(crate) struct Pipeline {
     pub(crate) fallback: StaleFallback,
     pub(crate) history: Arc<dyn History>,
     refusals: RefusalLog,
+    /// The writes that the store refused for a limit of their user or of its role.
+    pub(crate) refused_by_user_limits: AtomicU64,
     /// The highest revision in the response to a write. It only grows.
     pub(crate) acknowledged: AtomicU64,
 }
@@ -96,6 +98,7 @@ impl Pipeline {
             fallback: StaleFallback::default(),
             history: Arc::clone(&world.history),
             refusals: RefusalLog::new(),
+            refused_by_user_limits: AtomicU64::new(0),
             acknowledged: AtomicU64::new(0),
         }
     }
@@ -232,6 +235,11 @@ impl Pipeline {
     ) -> ServiceError {
         if error.is_stopped() {
             self.accounts.of_connection(context).count(Counter::Refusals, 1);
+        }
+        if let ServiceError::Refused(Refusal::LimitReached(reached)) = &error
+            && !reached.user.is_empty()
+        {
+            self.refused_by_user_limits.fetch_add(1, Ordering::Relaxed);
         }
         if !matches!(error, ServiceError::OutcomeUnknown { .. }) {
             self.record_refusal(operation, context, &error);

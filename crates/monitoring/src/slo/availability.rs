@@ -2,10 +2,10 @@
 //!
 //! Every request of both APIs counts, but for streams, probes and the reports of a node: those end
 //! whenever their client likes, fail by design, or succeed without a quorum. A request that is shed
-//! counts as failed, or shedding would hide its cost. One that exceeds a configured rate does not
-//! count, so one client cannot spend the budget. Nor does a write that is refused because of an
-//! operator or an import, or a request that fails while a node that has just started looks for its
-//! cluster.
+//! counts as failed, or shedding would hide its cost. One that exceeds a configured rate, or a limit
+//! of its user or role, does not count, so one client cannot spend the budget. Nor does a write that is
+//! refused because of an operator or an import, or a request that fails while a node that has just
+//! started looks for its cluster.
 
 use mainstay_etcd::EtcdApi;
 use mainstay_resilience::Counts;
@@ -37,7 +37,7 @@ pub(crate) struct RequestOutcomes {
     failed: u64,
     /// Refused by any limit.
     limited: u64,
-    /// Refused by a configured rate.
+    /// Refused by a configured rate, or by a limit of a user or role.
     throttled: u64,
 }
 
@@ -66,8 +66,9 @@ impl RequestOutcomes {
                 _ => outcomes.served += count,
             }
         }
-        let rates = service.load().limits.into_iter().filter(|it| it.is_rate);
-        Self { throttled: rates.map(|rate| rate.refused).sum(), ..outcomes }
+        let load = service.load();
+        let by_rates: u64 = load.limits.iter().filter(|it| it.is_rate).map(|it| it.refused).sum();
+        Self { throttled: by_rates + load.refused_by_user_limits, ..outcomes }
     }
 }
 

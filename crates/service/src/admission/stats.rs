@@ -26,6 +26,8 @@ pub struct AdmissionLoad {
     pub admitted: u64,
     /// Those of them that took the urgent lane.
     pub urgent: u64,
+    /// Writes that the store refused for a limit of their user or of its role.
+    pub refused_by_user_limits: u64,
     /// Linearizable reads that were served from this node's copy instead.
     pub degraded: u64,
     /// The memory account: the process, and the writes and responses under way.

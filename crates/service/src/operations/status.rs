@@ -6,7 +6,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
 };
 
 use mainstay_consensus::{RequestRejection, StageTimes, Status, TraceSpan};
@@ -160,6 +160,7 @@ impl Service {
     #[must_use]
     pub fn load(&self) -> AdmissionLoad {
         AdmissionLoad {
+            refused_by_user_limits: self.0.pipeline.refused_by_user_limits.load(Ordering::Relaxed),
             degraded: self.0.pipeline.fallback.used(),
             spans_dropped: self.log().recorder().spans_dropped(),
             ..self.0.pipeline.admission.load()

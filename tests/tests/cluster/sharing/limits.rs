@@ -1,5 +1,6 @@
 //! The limits that an operator sets, and the report of what is used.
 
+use mainstay_api::Reliability;
 use mainstay_tests::{base64, until};
 use serde_json::{Value, json};
 
@@ -74,6 +75,31 @@ async fn a_limit_for_nobody_or_with_an_unknown_unit_is_rejected_whole() {
         0
     );
     assert_has(&shared.administer("protection").await, &["client_rate\toff"]);
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn writes_beyond_the_limits_of_a_role_spend_no_error_budget() {
+    let shared = Shared::start(1, &["--health-check-interval-ms=500"]).await;
+    shared.administer("role limit app space=1KiB").await;
+    shared.run(ROOT, &format!("put app/large {}", "v".repeat(2_000))).await.expect_exit(0);
+    for _write in 0..100 {
+        let write = shared.request(ANN, "PUT", "/v1/kv/app/a").body("1");
+        write.response().await.expect_problem(429, "overloaded");
+    }
+    let report = async || -> Reliability {
+        let response = shared.request(ROOT, "GET", "/reliability").response().await;
+        serde_json::from_value(response.expect_status(200).json()).expect("is a report")
+    };
+    // Requests are counted at each check, and one may have begun before the last request.
+    let before = report().await.monitor.checks;
+    let budget = until("two more checks", async || {
+        let mut now = report().await;
+        let is_counted = now.monitor.checks.get(1).is_some_and(|it| !before.contains(it));
+        is_counted.then(|| now.error_budgets.remove(0)).ok_or("not yet")
+    })
+    .await;
+    assert_eq!(budget.alert, None, "{budget:?}");
 }
 
 #[tokio::test]
