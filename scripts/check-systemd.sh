@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the Debian package in a container with systemd, and follows deploy/README.md there: the node
+# Installs the Debian package in a container with systemd, and follows docs/operate/production.md there: the node
 # starts, comes back after a kill with its data, and stops when the package is removed.
 #
 #   debootstrap --variant=minbase --include=systemd,ca-certificates stable ROOT

@@ -1,10 +1,14 @@
 #!/usr/bin/env bash
-# Coverage-guided fuzzing of the parsers with libFuzzer; see docs/internals/testing.md.
+# Coverage-guided fuzzing of the parsers with libFuzzer.
 #
 #   scripts/fuzz.sh [SECONDS [TARGET...]]   runs each target for SECONDS (default: all, 60 each)
 #   scripts/fuzz.sh 0                       only builds
 #
 # FUZZ_OPT_LEVEL (default 2) trades build time for executions. Needs a C++ compiler.
+#
+# To replay a failing input of the target `log`, for example:
+#
+#   FUZZ_TARGET=log tests/fuzz/target/*/debug/mainstay-fuzz tests/fuzz/target/findings/log-crash-*
 set -euo pipefail
 cd "$(dirname "$0")/../tests/fuzz"
 

@@ -1,54 +1,76 @@
 #!/usr/bin/env python3
-"""Generates the reference of commands, routes and facts.
+"""Generates the reference of commands, routes, conditions and metrics, with one line for each.
 
     scripts/generate-reference.py PROGRAM [--check]
 
-The sources are `PROGRAM COMMAND --help`, crates/api/openapi.json and the table of crates/diagnosis.
+The sources are `PROGRAM COMMAND --help`, crates/api/openapi.json, the tables of crates/diagnosis,
+and the metrics of a node and a canary that the script runs on loopback.
 The text above the marker of each page is kept. With --check nothing is written, and the exit code
-is 1 if a page is out of date. It is also 1 if a state of the diagnosis has no row in conditions.md.
+is 1 if a page is out of date. It is also 1 if conditions.md does not describe every alert.
 """
 
 import argparse
+import contextlib
 import difflib
 import json
 import re
+import socket
 import subprocess
 import sys
-from collections.abc import Iterator
+import tempfile
+import time
+import tomllib
+import urllib.request
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 REFERENCE = ROOT / "docs/reference"
 MARKER = "<!-- Generated from here on by scripts/generate-reference.py. -->\n"
-
-# Commands whose options have a page of their own.
-OPTIONS_ELSEWHERE = {
-    "serve": "Run one node, with `--config FILE` and [its options](configuration.md#options).",
-    "etcd": "Run one node with [the flags, variables or file of etcd](etcd-flags.md).",
-}
+PERMISSIONS = ROOT / "tests/tests/cluster/security/permissions/calls.toml"
 
 # The sections of routes.md, with the tags of OpenAPI that each has.
 ROUTE_SECTIONS = {
-    "Keys": ["keys", "watches", "sessions", "key-use", "restore-keys"],
+    "Keys": ["keys", "watches", "batch", "sessions", "key-use", "restore-keys"],
     "Leases and locks": ["leases", "locks"],
-    "Cluster": ["cluster"],
-    "Health and diagnosis": ["health", "status", "doctor", "integrity", "scrub", "repairs", "refusals"],
-    "Archive": ["backup", "snapshot"],
-    "Jobs": ["jobs"],
+    "Cluster": ["cluster", "usage"],
+    "Health and diagnosis": [
+        "health",
+        "status",
+        "doctor",
+        "integrity",
+        "scrub",
+        "repairs",
+        "refusals",
+    ],
+    "Archive and jobs": ["backup", "snapshot", "jobs"],
     "Sites": ["dr"],
     "Users and roles": ["auth"],
 }
 
-# An option in a help text: its first line, and the lines that are blank or indented further.
-OPTION = re.compile(r"^(?:  -\w, |      )(--[\w-]+).*\n(?:(?: {7,}.*)?\n)*", re.MULTILINE)
 COMMAND_LIST = re.compile(r"^((?:\w[\w ]* c|C)ommands):\n((?:  .*\n)+)", re.MULTILINE)
+# A command in such a list. Its summary continues on lines that are indented further.
+COMMAND = re.compile(r"^  (\S+) +(.*(?:\n   .*)*)", re.MULTILINE)
+
+# These metrics are the last to appear, after a restore drill and after a round of the canary.
+LAST_OF_NODE = "mainstay_restore_drill_lost_seconds"
+LAST_OF_CANARY = "mainstay_canary_last_success_timestamp_seconds"
+METRICS_WAIT_SECONDS = 120
 
 Json = dict[str, Any]
 
 
-def help_text(program: Path, command: list[str]) -> str:
-    """The help of a command, whatever the terminal, the environment and the program's name."""
+def section(heading: str, lines: Iterable[str]) -> str:
+    return f"## {heading}\n\n" + "".join(lines)
+
+
+def line(name: str, meaning: str, mark: str = "") -> str:
+    return f"- `{name}`{mark}: {' '.join(meaning.split()).removesuffix('.')}.\n"
+
+
+def command_lists(program: Path, command: list[str]) -> list[tuple[str, str]]:
+    """The headings and the lists of commands in a help, whatever the terminal and environment."""
     text = subprocess.run(
         ["mainstay", *command, "--help"],
         executable=program,
@@ -59,145 +81,139 @@ def help_text(program: Path, command: list[str]) -> str:
         check=True,
         timeout=60,
     ).stdout
-    text = re.sub(r"(\[env:\s+\w+)=\]", r"\1]", text)
-    return "".join(line.rstrip() + "\n" for line in text.splitlines())
+    return COMMAND_LIST.findall(text)
 
 
-def command_names(listing: str) -> list[str]:
-    return [name for name in re.findall(r"^  (\S+)", listing, re.MULTILINE) if name != "help"]
-
-
-def first_words(option: str) -> list[str]:
-    """Name and summary of an option, which are the same in the short and the long layout."""
-    return re.split(r"\n\n|\[env:", option)[0].split()
-
-
-def compact(text: str) -> str:
-    """Removes the blank lines between and within options, and headings with nothing below."""
-    text = re.sub(r"\n\n+(?= {6}|  -\w, |  [<\[])", "\n", text)
-    text = re.sub(r"\n*^(?:Options|Cluster):\n+(?=\S|\Z)", "\n\n", text, flags=re.MULTILINE)
-    return re.sub(r"\n{3,}", "\n\n", text).strip("\n")
-
-
-def code_block(text: str) -> str:
-    return f"```text\n{compact(text)}\n```\n"
-
-
-def command_sections(program: Path, command: list[str], common: list[list[str]]) -> Iterator[str]:
-    """The section of a command, and those of its subcommands."""
-    name = " ".join(command)
-    text = help_text(program, command)
-    shared: list[str] = []
-
-    def unless_common(option: re.Match[str]) -> str:
-        if first_words(option[0]) in common:
-            shared.append(f"`{option[1]}`")
-        elif option[1] != "--help":
-            return option[0]
-        return "\n"
-
-    yield f"{'#' * (len(command) + 2)} mainstay {name}\n"
-    if name in OPTIONS_ELSEWHERE:
-        yield OPTIONS_ELSEWHERE[name] + "\n"
-        return
-    yield code_block(OPTION.sub(unless_common, text))
-    if shared:
-        yield f"[Common options](#common-options): {', '.join(shared)}.\n"
-    for _heading, listing in COMMAND_LIST.findall(text):
-        for below in command_names(listing):
-            yield from command_sections(program, [*command, below], common)
+def command_lines(program: Path, parent: list[str], listing: str) -> Iterator[str]:
+    for name, summary in COMMAND.findall(listing):
+        if name != "help":
+            command = [*parent, name]
+            yield "  " * len(parent) + line(" ".join(command), summary)
+            for _heading, below in command_lists(program, command):
+                yield from command_lines(program, command, below)
 
 
 def commands(program: Path) -> Iterator[str]:
-    text = help_text(program, [])
-    groups = [(heading, command_names(names)) for heading, names in COMMAND_LIST.findall(text)]
-    options = [it[0] for it in OPTION.finditer(text) if it[1] not in ("--help", "--version")]
-    if not groups or not options:
-        sys.exit(f"{program} --help lists no commands or no options")
-    yield "".join(
-        f"- {heading}: {', '.join(f'[{name}](#mainstay-{name})' for name in names)}\n"
-        for heading, names in groups
-    )
-    yield "## Common options\n"
-    yield code_block("".join(options))
-    common = [first_words(option) for option in options]
-    for heading, names in groups:
-        yield f"## {heading}\n"
-        for name in names:
-            yield from command_sections(program, [name], common)
-
-
-def table(header: list[str], rows: list[list[str]]) -> str:
-    def line(cells: list[str]) -> str:
-        return "| " + " | ".join(re.sub(r"([|*<])", r"\\\1", cell) for cell in cells) + " |\n"
-
-    return line(header) + "|---" * len(header) + "|\n" + "".join(map(line, rows))
-
-
-def parameter_table(parameters: list[Json]) -> str:
-    rows = []
-    for parameter in parameters:
-        default = parameter["schema"].get("default")
-        default = "" if default is None else "`" + json.dumps(default).strip('"') + "`"
-        default = "required" if parameter["required"] else default
-        rows.append([f"`{parameter['name']}`", parameter["in"], default, parameter["description"]])
-    return table(["parameter", "in", "default", "meaning"], rows)
-
-
-def route_section(method: str, path: str, operation: Json) -> Iterator[str]:
-    yield f"### `{method.upper()} {path}`\n"
-    parameters: list[Json] = operation.get("parameters", [])
-    shared = [f"`{it['$ref'].rpartition('/')[2]}`" for it in parameters if "$ref" in it]
-    own = [it for it in parameters if "$ref" not in it]
-    text = f"{operation['summary']}."
-    for content in operation.get("requestBody", {}).get("content", {}).values():
-        schema = content["schema"].get("$ref", "").rpartition("/")[2]
-        text += f" The body is JSON of the schema `{schema}`." if schema else " The body is raw bytes."
-    yield f"{text} Statuses: {', '.join(sorted(operation['responses']))}.\n"
-    if own:
-        yield parameter_table(own)
-    if shared:
-        yield f"[Common parameters](#common-parameters): {', '.join(shared)}.\n"
+    for heading, listing in command_lists(program, []):
+        yield section(heading, command_lines(program, [], listing))
 
 
 def routes() -> Iterator[str]:
     document: Json = json.loads((ROOT / "crates/api/openapi.json").read_text(encoding="utf-8"))
-    yield "## Common parameters\n"
-    yield parameter_table(list(document["components"]["parameters"].values()))
+    groups: dict[str, list[str]] = tomllib.loads(PERMISSIONS.read_text(encoding="utf-8"))
+    callers = {call: group for group, calls in groups.items() for call in calls}
     headings = {tag: heading for heading, tags in ROUTE_SECTIONS.items() for tag in tags}
     sections: dict[str, list[str]] = {heading: [] for heading in ROUTE_SECTIONS}
     for path, methods in sorted(document["paths"].items()):
         for method, operation in sorted(methods.items()):
+            route = f"{method.upper()} {path}"
+            mark = "" if callers[route] == "root" else f" *({callers[route]})*"
             heading = headings.get(operation["tags"][0], "Other routes")
-            sections.setdefault(heading, []).extend(route_section(method, path, operation))
-    for heading, blocks in sections.items():
-        yield f"## {heading}\n"
-        yield from blocks
+            sections.setdefault(heading, []).append(line(route, operation["summary"], mark))
+    return (section(heading, lines) for heading, lines in sections.items())
 
 
 def diagnosis_source(name: str) -> str:
     return (ROOT / "crates/diagnosis/src" / name).read_text(encoding="utf-8")
 
 
-def facts() -> Iterator[str]:
-    source = diagnosis_source("table.rs").partition("\ntable! {\n")[2].partition("\n}\n")[0]
-    rows = [
-        [f"`{code}`", " ".join(comment.replace("///", "").split())]
-        for comment, code in re.findall(r'((?: +///.*\n)+) +\w+ "(\w+)" =>', source)
-    ]
-    if not rows or len(rows) != source.count('" =>'):
-        sys.exit("crates/diagnosis/src/table.rs has rows that this script cannot read")
-    yield table(["code", "meaning"], rows)
+def documented_names(file: str, start: str, row: str) -> list[str]:
+    """The rows of a table in the source. `row` is what follows a doc comment, with the name."""
+    source = diagnosis_source(file).partition(start)[2].partition("\n}\n")[0]
+    rows = re.findall(rf"((?: +///.*\n)+) +{row}", source)
+    if not rows or len(rows) != len(re.findall(row, source)):
+        sys.exit(f"crates/diagnosis/src/{file} has rows that this script cannot read")
+    return [line(name, comment.replace("///", "")) for comment, name in rows]
 
 
-def undocumented_states() -> list[str]:
-    """The advice for a state is composed at run time, so its row is written by hand."""
-    source = diagnosis_source("state.rs").partition("pub enum State {")[2]
-    states = re.findall(r'\w+ = "(\w+)",', source)
-    if not states:
-        sys.exit("crates/diagnosis/src/state.rs has no states that this script can read")
+def conditions() -> Iterator[str]:
+    yield section("States", documented_names("state.rs", "pub enum State {", r'\w+ = "(\w+)",'))
+    introduction = (
+        "Conditions follow from *facts*, which each node finds out about itself. "
+        "`GET /v1/node/report` lists a node's facts. Each has one of these codes, and some have a "
+        "`subject` that says what they are about.\n\n"
+    )
+    facts = documented_names("table.rs", "\ntable! {\n", r'\w+ "(\w+)" =>')
+    yield section("Facts", [introduction, *facts])
+
+
+def undocumented_alerts() -> list[str]:
+    """Alerts follow from facts and from states, so their descriptions are written by hand."""
+    source = diagnosis_source("table.rs") + diagnosis_source("alerts.rs").partition("#[cfg(")[0]
+    alerts = set(re.findall(r'(?:alerts?|AlertCondition::new)\("(\w+)"', source))
     page = (REFERENCE / "conditions.md").read_text(encoding="utf-8").partition(MARKER)[0]
-    return [state for state in states if f"\n| `{state}` |" not in page]
+    return sorted(alert for alert in alerts if f"`{alert}`" not in page)
+
+
+def free_addresses(count: int) -> list[str]:
+    with contextlib.ExitStack() as stack:
+        servers = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
+        return [f"127.0.0.1:{stack.enter_context(it).getsockname()[1]}" for it in servers]
+
+
+@contextlib.contextmanager
+def running(program: Path, directory: str, arguments: str) -> Iterator[None]:
+    with subprocess.Popen(
+        [program, *arguments.split()],
+        cwd=directory,
+        env={},
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.DEVNULL,
+    ) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+def scrape(address: str, last_metric: str) -> str:
+    """The metrics at `address`, once they include `last_metric`."""
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    deadline = time.monotonic() + METRICS_WAIT_SECONDS
+    while time.monotonic() < deadline:
+        with (
+            contextlib.suppress(OSError),
+            opener.open(f"http://{address}/metrics", timeout=10) as response,
+        ):
+            page: str = response.read().decode()
+            if f"\n{last_metric}" in page:
+                return page
+        time.sleep(0.2)
+    sys.exit(f"{address} has not served {last_metric} within {METRICS_WAIT_SECONDS} seconds")
+
+
+def metrics(program: Path) -> Iterator[str]:
+    """The metrics of a node that has every feature which adds some, and of its canary."""
+    client, peer, canary = free_addresses(3)
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "node.toml").write_text(
+            f"client_addr = '{client}'\npeer_addr = '{peer}'\nlog = 'error'\n"
+            "zone = 'a'\npreferred_zone = 'a'\n"
+            f"archive = '{directory}/archive'\narchive_drills = '*/2 * * * * *'\n"
+            "tls_mode = 'allow'\ncert_file = 'tls/node.crt'\nkey_file = 'tls/node.key'\n",
+            encoding="utf-8",
+        )
+        subprocess.run(
+            [program, "tls", "init", "--dir", "tls", "node=127.0.0.1"],
+            cwd=directory,
+            env={},
+            capture_output=True,
+            check=True,
+            timeout=60,
+        )
+        with running(program, directory, "serve --config node.toml"):
+            page = scrape(client, LAST_OF_NODE)
+            check = f"canary --endpoints {client} --metrics-listen {canary} --interval 1s"
+            with running(program, directory, check):
+                page += scrape(canary, LAST_OF_CANARY)
+    # In OpenMetrics, which the canary serves, only the samples of a counter have the suffix.
+    described = sorted(
+        (name.removesuffix("_total") + "_total" if kind == "counter" else name, meaning)
+        for name, meaning, kind in re.findall(r"# HELP (\w+) (.*)\n# TYPE \w+ (\w+)", page)
+    )
+    for heading, is_own in ("Mainstay's own metrics", True), ("Standard metrics", False):
+        found = [it for it in described if it[0].startswith("mainstay_") == is_own]
+        yield section(heading, (line(name, meaning) for name, meaning in found))
 
 
 def main() -> int:
@@ -209,8 +225,13 @@ def main() -> int:
     if not program.is_file():
         parser.error(f"{arguments.program} is no file")
 
-    problems = [f"docs/reference/conditions.md has no row for `{it}`" for it in undocumented_states()]
-    pages = {"commands.md": commands(program), "routes.md": routes(), "conditions.md": facts()}
+    problems = [f"docs/reference/conditions.md lacks the alert {it}" for it in undocumented_alerts()]
+    pages = {
+        "commands.md": commands(program),
+        "routes.md": routes(),
+        "conditions.md": conditions(),
+        "metrics.md": metrics(program),
+    }
     for name, blocks in pages.items():
         old = (REFERENCE / name).read_text(encoding="utf-8")
         introduction, marker, _generated = old.partition(MARKER)

@@ -196,6 +196,6 @@ install_strace() {
 missing=()
 for name; do "install_$name" || missing+=("$name"); done
 if ((${#missing[@]})); then
-  echo "could not install ${missing[*]}; see docs/internals/testing.md for the tests that need them"
+  echo "could not install ${missing[*]}; the comment at the top of this script says what each one needs"
   exit 1
 fi

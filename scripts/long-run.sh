@@ -9,7 +9,7 @@
 #   --seed N            repeats the property tests, the layouts and the order of an earlier run
 #
 # The budget begins after `.ci/run build`. A failed part does not stop the others. The summary, the
-# logs and the reports go to the directory long-run/; docs/internals/testing.md describes the parts.
+# logs and the reports go to the directory long-run/. See docs/internals/testing.md#the-long-run.
 set -euo pipefail
 
 scripts=$(dirname "$0")

@@ -3,8 +3,8 @@
 #
 #   scripts/manual.sh [DIRECTORY]    by default target/manual; open its index.html
 #
-# The navigation follows the headings and links of docs/README.md. It needs mdbook and lychee, which
-# `scripts/install-test-tools.sh manual` installs.
+# The navigation follows the headings and lists of docs/README.md, and ends with the pages for
+# contributors. It needs mdbook and lychee, which `scripts/install-test-tools.sh manual` installs.
 
 set -euo pipefail
 site=$(realpath --canonicalize-missing "${1:-${CARGO_TARGET_DIR:-$(dirname "$0")/../target}/manual}")
@@ -21,33 +21,26 @@ trap 'rm -rf "$work"' EXIT
 mkdir "$work/src"
 cp docs/book.toml "$work"
 cp -rL docs deploy CHANGELOG.md CONTRIBUTING.md "$work/src"
-grep -rohP '\]\((\.\./)+\K(crates|chaos|scripts|tests)/[^)#]+' docs | sort -u |
-  xargs --no-run-if-empty cp --parents --target-directory "$work/src"
 cd "$work/src"
 
-entry() { # PAGE [LINK]
-  echo "- [$(sed -n '0,/^# /s/^# //p' "$1")](${2:-$1})"
+entry() { # PAGE
+  echo "- [$(sed -n '0,/^# /s/^# //p' "$1")]($1)"
 }
 
 {
-  printf '# Decisions\n\n'
-  for page in docs/adr/[0-9]*.md; do entry "$page" "${page##*/}"; done
-} >docs/adr/index.md
-
-{
   entry docs/README.md
-  grep -oP '^## .*|\]\(\K[^)]+' docs/README.md | while read -r item; do
+  grep -oP '^## .*|^- .*\]\(\K[^)]+' docs/README.md | while read -r item; do
     if [[ "$item" == '## '* ]]; then
       printf '\n# %s\n\n' "${item#'## '}"
       continue
     fi
-    page=$(realpath --relative-to . "docs/${item/%\///index.md}")
+    page=$(realpath --relative-to . "docs/$item")
     entry "$page"
-    case "$page" in docs/runbook/* | docs/adr/*)
-      for child in "${page%/*}"/*.md; do [[ "$child" == "$page" ]] || echo "  $(entry "$child")"; done
-      ;;
-    esac
+    [[ "$page" == docs/runbook/* ]] || continue
+    for child in docs/runbook/*.md; do [[ "$child" == "$page" ]] || echo "  $(entry "$child")"; done
   done
+  printf '\n# For contributors\n\n'
+  for page in CONTRIBUTING.md docs/internals/*.md; do entry "$page"; done
 } >SUMMARY.md
 
 mdbook build --dest-dir "$site" "$work"

@@ -99,7 +99,7 @@ CONTROL
 cat >"$deb/DEBIAN/postinst" <<'SCRIPT'
 #!/bin/sh
 # Nodes that run go on with the old program until they are restarted, one after the other:
-# docs/runbook/rolling-upgrade.md
+# docs/operate/members.md#restarts-and-upgrades
 set -e
 if [ "$1" = configure ]; then
   getent passwd mainstay >/dev/null ||

@@ -1,7 +1,7 @@
 # Three nodes on one machine, to develop against: docker compose --file deploy/compose/compose.yaml up
 #
 # They survive the loss of a container, not of the machine. For anything else, run each node on a
-# machine of its own: deploy/README.md.
+# machine of its own: docs/operate/production.md.
 name: mainstay
 
 x-node: &node

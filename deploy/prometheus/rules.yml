@@ -53,7 +53,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }} refuses writes: {{ $labels.reason }}"
-          runbook: docs/guides/read-only.md
+          runbook: docs/runbook/README.md#why-writes-are-rejected
 
       - alert: MainstayDamaged
         # A repair normally ends sooner.
@@ -81,7 +81,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.budget }} budget of 30 days lasts 5 days or less"
-          runbook: docs/guides/reliability.md
+          runbook: docs/operate/monitoring.md#error-budgets
 
       - alert: MainstayErrorBudgetBurnsSlowly
         expr: mainstay_error_budget_burning{urgency="ticket"} == 1
@@ -89,7 +89,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.budget }} objective has been missed over 3 days"
-          runbook: docs/guides/reliability.md
+          runbook: docs/operate/monitoring.md#error-budgets
 
       - alert: MainstayHealthChecksFail
         expr: mainstay_uptime_ratio{window="1h"} < 0.95
@@ -97,7 +97,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: only {{ $value | humanizePercentage }} of the recent health checks passed"
-          runbook: docs/guides/reliability.md
+          runbook: docs/runbook/README.md
 
       - alert: MainstayBreakerOpen
         expr: mainstay_circuit_breaker_open == 1
@@ -105,14 +105,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: calls to {{ $labels.dependency }} are suspended"
-          runbook: docs/guides/reliability.md
+          runbook: docs/operate/monitoring.md#webhooks
 
       - alert: MainstayTaskFails
         expr: mainstay_task_failing == 1
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the task {{ $labels.task }} has failed and is restarted"
-          runbook: docs/guides/operations.md
+          runbook: docs/runbook/escalation.md
 
       - alert: MainstayShedsLoad
         expr: sum by (job, instance) (rate(mainstay_admission_refused_total{limit!~".*_rate"}[2m])) > 1
@@ -120,7 +120,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize }} requests a second are refused because of overload"
-          runbook: docs/guides/sharing.md
+          runbook: docs/runbook/flooding-client.md
 
       - alert: MainstayNearMemoryLimit
         expr: mainstay_memory_accounted_bytes / mainstay_memory_limit_bytes > 0.8
@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanizePercentage }} of the memory are in use"
-          runbook: docs/guides/sharing.md
+          runbook: docs/runbook/full-disk.md
 
       - alert: MainstayNearQuota
         expr: etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.8
@@ -183,7 +183,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} stood still {{ $value | humanize }} times in 15 minutes: its machine is too busy"
-          runbook: docs/runbook/tuning.md
+          runbook: docs/runbook/slow-disk.md
 
       - alert: MainstayArchiveLags
         expr: max by (job) (mainstay_archive_lag_seconds) > 60
@@ -191,7 +191,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: what was written in the last {{ $value | humanizeDuration }} is not archived"
-          runbook: docs/guides/backup.md
+          runbook: docs/runbook/archive-unreachable.md
 
       - alert: MainstaySiteAlarm
         expr: max by (job) (mainstay_site_alarms) > 0
@@ -199,7 +199,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: a failover is needed or would not work; see mainstay dr status"
-          runbook: docs/guides/sites.md
+          runbook: docs/runbook/README.md
 
       - alert: MainstayArchiveGapAhead
         # Half of the default of archive_log_bytes, at which the log is purged although it is needed.
@@ -207,7 +207,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.job }}: {{ $value | humanize1024 }}B of the log wait for the archive, which will get a gap"
-          runbook: docs/guides/backup.md
+          runbook: docs/runbook/archive-unreachable.md
 
       - alert: MainstayCertificateExpires
         expr: mainstay_certificate_expiry_timestamp_seconds - time() < 14 * 86400
@@ -215,7 +215,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the certificate for {{ $labels.listener }} expires in {{ $value | humanizeDuration }}"
-          runbook: docs/runbook/README.md
+          runbook: docs/runbook/certificates.md
 
       - alert: MainstayUpgradeUnfinished
         expr: max by (job) (mainstay_format_newest) > min by (job) (mainstay_format_in_force)
@@ -223,7 +223,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.job }}: a member holds the newest format up"
-          runbook: docs/runbook/rolling-upgrade.md
+          runbook: docs/operate/members.md#restarts-and-upgrades
 
       - alert: MainstayCanaryViolation
         # It fires until the canary is restarted.
@@ -231,7 +231,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} found a violation of {{ $labels.check }}, and saved its history"
-          runbook: docs/guides/reliability.md
+          runbook: docs/operate/monitoring.md#the-canary
 
       - alert: MainstayCanaryNotPassing
         # It also fires for a day if the canary is gone.
@@ -240,4 +240,4 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: no round has passed through every member for a while"
-          runbook: docs/guides/reliability.md
+          runbook: docs/operate/monitoring.md#the-canary

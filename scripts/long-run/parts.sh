@@ -1,4 +1,4 @@
-# The parts of scripts/long-run.sh; docs/internals/testing.md describes them. To be sourced by bash,
+# The parts of scripts/long-run.sh; see docs/internals/testing.md#the-long-run. To be sourced by bash,
 # after runner.sh. The caller sets `out`, `seed`, and the paths of the binaries `mainstay` and `chaos`.
 #
 # The minutes add up to 100. Parts that cannot be shortened come first, and those that can stop at any

@@ -1,4 +1,4 @@
-"""A TCP load balancer in front of two sites, as docs/guides/sites.md asks for.
+"""A TCP load balancer in front of two sites, as docs/operate/second-site.md asks for.
 
 It sends each new connection to a member that passes /readyz/primary, and never closes one itself.
 """

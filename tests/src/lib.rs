@@ -2,7 +2,7 @@
 //!
 //! A [`Cluster`] starts nodes on free ports with data in a temporary directory, and ends them when
 //! it is dropped. A [`Client`] uses the native HTTP API. It is a second implementation on purpose:
-//! the tests compare the program with `docs/reference/http-api.md`, not with its own client. A
+//! the tests compare the program with `docs/programs/http.md`, not with its own client. A
 //! [`BackgroundWriter`] generates a load and records the outcomes in a [`WriteHistory`], which is
 //! then compared with the content of the cluster. Conditions are awaited with [`until`], which
 //! fails after [`WAIT_TIMEOUT`]. A test that needs a program or a privilege gets it through

@@ -1,4 +1,4 @@
-//! Executes the commands in the pages of `docs/runbook/`.
+//! Executes the commands in the pages of the manual, above all those of the runbook.
 
 mod config_block;
 pub(crate) mod page;

@@ -17,7 +17,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The allowed dependencies of each crate, as shown in `docs/architecture.md`.
+/// The allowed dependencies of each crate, as shown in `docs/internals/architecture.md`.
 const MAY_DEPEND_ON: &[(&str, &[&str])] = &[
     ("checkers", &[]),
     ("codec", &[]),
@@ -256,7 +256,7 @@ fn crates_depend_downwards_only() {
     for manifest in manifests() {
         let name = crate_name(&manifest);
         let may = allowed.get(name.as_str()).unwrap_or_else(|| {
-            panic!("crate {name} is not in the table; a crate is earned, see docs/architecture.md")
+            panic!("crate {name} is not in the table; see docs/internals/architecture.md")
         });
         let parsed: toml::Table = read(&manifest).parse().expect("a manifest is TOML");
         let Some(dependencies) = parsed.get("dependencies").and_then(toml::Value::as_table) else {

@@ -2,7 +2,7 @@
 //! acknowledged write must be there in the end, or an alarm must name its revision.
 //!
 //! A log's last second is recorded nowhere else, so a stopped node's log is damaged only once it is
-//! older than that (`docs/guides/integrity.md` has the limits).
+//! older than that (`docs/start/guarantees.md` has the limits).
 
 use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;

@@ -2,6 +2,9 @@
 //!
 //! The usual clients run beside the open-loop clients, so all rules for them hold under these
 //! conditions, too.
+//!
+//! The size of the store stands for the memory of a simulated node. `scripts/bench.sh overload` overloads
+//! real processes.
 
 use mainstay_tools::scenario::Fault;
 use mainstay_world::Rng;

@@ -270,7 +270,7 @@ fn has_wrong_store(driver: &ScenarioDriver) -> bool {
 }
 
 /// Follows the runbook if a dispute outlasts the faults, as it does when the voter that could decide
-/// needs a snapshot (ADR 29): restarts one disputing voter after the other. If a voter then cannot
+/// needs a snapshot: restarts one disputing voter after the other. If a voter then cannot
 /// start, the operator accepts the data of the others, and restarts them once more.
 pub fn end_dispute(driver: &mut ScenarioDriver) {
     let before = driver.acknowledged();

@@ -160,7 +160,7 @@ fn a_stale_read_is_in_its_time_line_and_its_page_shows_both_calls() {
 #[test]
 #[ignore = "second tier"]
 fn the_simulations_of_the_tutorial_fail_exactly_where_a_bug_is_planted() {
-    let tutorial = include_str!("../../../docs/tutorial.md");
+    let tutorial = include_str!("../../../docs/start/tutorial.md");
     let commands: Vec<_> =
         tutorial.lines().filter_map(|line| line.strip_prefix("chaos ")).collect();
     assert_eq!(commands.len(), 3);

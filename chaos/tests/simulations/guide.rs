@@ -4,7 +4,7 @@ use std::fs;
 
 use crate::chaos_in;
 
-const GUIDE: &str = include_str!("../../../docs/guides/simulating-failures.md");
+const GUIDE: &str = include_str!("../../../docs/programs/simulating-failures.md");
 
 #[test]
 #[ignore = "second tier"]

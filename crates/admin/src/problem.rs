@@ -1,6 +1,6 @@
 //! Errors as RFC 9457 problem documents.
 //!
-//! This module assigns the status and code of every error; `docs/reference/http-api.md` has the same table.
+//! This module assigns the status and code of every error; `docs/programs/http.md` lists the common ones.
 //! Each document says whether the request took effect, and when a retry can succeed.
 
 pub(crate) mod lock;

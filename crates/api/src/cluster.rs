@@ -30,14 +30,14 @@ report_part! {
         /// Its epoch; a restore starts a new one.
         #[serde(with = "As::<Decimal>")]
         pub epoch: u64,
-        /// The term.
+        /// The current Raft term.
         #[shown(Plain, gauge = "mainstay_term")]
         #[serde(with = "As::<Decimal>")]
         pub term: u64,
         /// The leader, if one is known.
         #[serde(default, with = "As::<Option<Decimal>>")]
         pub leader: Option<u64>,
-        /// The revision of the answering node's store.
+        /// The revision of this node's store.
         #[shown(Plain, gauge = "etcd_debugging_mvcc_current_revision")]
         #[serde(with = "As::<Decimal>")]
         pub revision: u64,
@@ -117,7 +117,7 @@ report_part! {
         /// The index of the last entry in its log.
         #[serde(with = "As::<Decimal>")]
         pub last_log_index: u64,
-        /// The index of the last entry that it knows to be committed.
+        /// The index of the last log entry that this node knows to be committed.
         #[shown(Plain, gauge = "etcd_server_proposals_committed_total")]
         #[serde(with = "As::<Decimal>")]
         pub committed_index: u64,
@@ -125,7 +125,7 @@ report_part! {
         #[shown(Plain, gauge = "etcd_server_proposals_applied_total")]
         #[serde(with = "As::<Decimal>")]
         pub applied_index: u64,
-        /// The index of the last entry in its newest snapshot.
+        /// The index of the last log entry in this node's newest snapshot.
         #[shown(Plain, gauge = "mainstay_snapshot_index")]
         #[serde(with = "As::<Decimal>")]
         pub snapshot_index: u64,

@@ -1,6 +1,6 @@
 //! The requests and responses of the native HTTP API, shared by the node and the client.
 //!
-//! Every JSON form is defined here once; `docs/reference/http-api.md` describes the API. The types have plain
+//! Every JSON form is defined here once; `docs/programs/http.md` describes the API. The types have plain
 //! fields (`u64`, `Bytes`, the types of `mainstay_kv_types`), and [`As`] selects how a field is written.
 //! Requests refuse unknown fields, because a misspelt condition must not be ignored. Responses may
 //! have more fields than a client knows.

@@ -78,10 +78,10 @@ report_part! {
     pub struct FormatReport {
         /// The oldest.
         pub oldest: u64,
-        /// The newest format that it can apply.
+        /// The newest data format that this node supports.
         #[shown(Plain, gauge = "mainstay_format_newest")]
         pub newest: u64,
-        /// The format that its store uses.
+        /// The data format that the store uses.
         #[shown(Plain, gauge = "mainstay_format_in_force")]
         pub in_force: u64,
         /// On the leader: a newer format that it supports but another member does not.
@@ -116,7 +116,7 @@ report_part! {
         /// The age of the oldest unfinished sync.
         #[shown(Milliseconds, gauge = "mainstay_oldest_unfinished_sync_seconds")]
         pub oldest_sync_ms: f64,
-        /// The bytes of log after the purge point.
+        /// The size of the Raft log.
         #[shown(Bytes, column = "Log", gauge = "mainstay_log_bytes")]
         #[serde(with = "As::<Decimal>")]
         pub log_bytes: u64,
@@ -135,11 +135,11 @@ report_part! {
     #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
     #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
     pub struct StoreReport {
-        /// The logical bytes in use.
+        /// The size of the store, as the quota counts it.
         #[shown(Bytes, column = "Store", gauge = "etcd_mvcc_db_total_size_in_bytes")]
         #[serde(with = "As::<Decimal>")]
         pub bytes: u64,
-        /// The quota in logical bytes.
+        /// The quota, which is the maximum size of the store.
         #[shown(Bytes, column = "Quota", gauge = "etcd_server_quota_backend_bytes")]
         #[serde(with = "As::<Decimal>")]
         pub quota_bytes: u64,
@@ -167,7 +167,7 @@ report_part! {
         pub name: Option<String>,
         /// Whether heartbeats arrive from it.
         pub healthy: bool,
-        /// Round trip of the newest answered heartbeat.
+        /// The latest round trip to a peer.
         #[shown(Milliseconds, gauge = "mainstay_peer_round_trip_seconds")]
         pub round_trip_ms: f64,
         /// The number of failed calls to it.

@@ -31,7 +31,7 @@ pub struct Problem {
     /// The details of this occurrence, for display.
     #[serde(default)]
     pub detail: String,
-    /// The machine-readable error code; see `docs/reference/http-api.md`.
+    /// The machine-readable error code; see `docs/programs/http.md`.
     pub code: String,
     /// Whether the request took effect; unknown if the node did not say.
     #[serde(default = "unknown", deserialize_with = "known_or_unknown")]
@@ -60,7 +60,7 @@ fn known_or_unknown<'de, D: Deserializer<'de>>(from: D) -> Result<TookEffect, D:
 }
 
 string_enum! {
-    /// The kind of a [`Problem`]. `docs/reference/http-api.md` explains each code.
+    /// The kind of a [`Problem`]. `docs/programs/http.md` lists the common ones.
     #[fields(Problem::code)]
     pub enum ErrorCode {
         AcquisitionEnded = "acquisition_ended",

@@ -1,4 +1,7 @@
 //! The rules that the checkers of this crate and of the simulator enforce, and their violations.
+//!
+//! The comment of each rule is the sentence that reports show. The checker of a rule documents its time
+//! limits and exceptions.
 
 use std::fmt;
 

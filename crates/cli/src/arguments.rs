@@ -115,13 +115,13 @@ pub(crate) enum Command {
     Recover(recovery::recover::RecoverArguments),
     /// Print acknowledged writes that the cluster has lost but one member still has
     LostWrites(recovery::lost_writes::LostWritesArguments),
-    /// Inspect, verify and test the cluster's backup archive
+    /// Inspect, verify and test the archive, the cluster's continuous backup
     Backup(recovery::backup::BackupArguments),
     /// Manage disaster recovery between two sites: status, switchover, failover and failback
     Dr(recovery::dr::DrArguments),
     /// Save the whole store to a snapshot file, or verify such a file
     Snapshot(recovery::snapshot::SnapshotArguments),
-    /// Create a new cluster from a backup archive or a snapshot file
+    /// Create a new cluster from the archive or a snapshot file
     Restore(recovery::restore::RestoreArguments),
     /// Restore the keys under a prefix to their earlier values in a running cluster
     RestoreKeys(recovery::restore_keys::RestoreKeysArguments),

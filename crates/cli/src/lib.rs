@@ -40,7 +40,7 @@ use crate::{
 };
 
 /// Runs the program: parses the arguments of the process, runs the command and prints its result.
-/// The exit codes are documented in `docs/reference/cli.md`.
+/// The exit codes are documented in `docs/reference/commands.md`.
 pub fn main() -> ExitCode {
     if let Some(exit) = process_tree::run_supervisor() {
         return exit;

@@ -117,7 +117,7 @@ pub enum Failure {
     Cancelled {
         /// The node.
         endpoint: Endpoint,
-        /// One of the reasons in `docs/reference/http-api.md`, such as `slow` or `no_leader`.
+        /// One of the reasons in `docs/programs/http.md`, such as `slow` or `no_leader`.
         reason: String,
     },
     /// The response does not belong to this API, or to this version of it.

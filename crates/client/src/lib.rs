@@ -11,7 +11,7 @@
 //!
 //! Interrupted watches resume automatically ([`Watch`]), leases are renewed while their handle
 //! exists ([`LeaseKeepAlive`]), and [`Lock`]s and elections among programs ([`Leadership`]) have
-//! fencing tokens. `docs/guides/client.md` is the user guide, and `examples/` contains runnable programs.
+//! fencing tokens. `docs/programs/clients.md` is the user guide, and `examples/` contains runnable programs.
 //!
 //! All communication uses [`mainstay_world::Net`], so the same client works with a simulated
 //! network. TLS is a property of that network; a user's name and password are set with

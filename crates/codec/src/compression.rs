@@ -3,6 +3,10 @@
 //! Compressed bytes are one Zstandard frame that states its content's length, and then zeros up to
 //! an eighth of that length. So every limit on stored or sent bytes also bounds the memory that they
 //! take when they are decompressed.
+//!
+//! Values are compressed one by one, and not as whole proposals. Otherwise each node would have to
+//! compress them again for its value files. LZ4 has no entropy coding, and leaves Kubernetes' pods much
+//! larger.
 
 use std::cell::RefCell;
 

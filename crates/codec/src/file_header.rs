@@ -6,7 +6,7 @@
 //! ```text
 //! 0   magic "MAINSTAY"     8 bytes
 //! 8   kind                 4 bytes, ASCII: "WAL ", "VOTE", "SNAP", "FOLD", "PEER", "SAVE", "ASEG",
-//!                          "ABAS", "EOBJ", "ESAV", "VALS"
+//!                          "ABAS", "EOBJ", "ESAV", "VALS", "RPRS", "ADDR"
 //! 12  format               u16, of this kind of file
 //! 14  cipher               u16, 0 is clear, 1 is AES-256-GCM
 //! 16  cluster id           u64, 0 while the directory has no cluster

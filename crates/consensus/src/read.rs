@@ -12,7 +12,11 @@
 //! the request itself confirms the leader. Where leader and follower form a quorum, as in a cluster
 //! of three, the leader responds at once, without its queue.
 //!
-//! Reads never rely on the leader lease, and so not on clocks (ADR 1).
+//! A write that a later leader committed before the read began needs a quorum that has stored the later
+//! term. That quorum shares a member with the confirming one, and durable votes never go back, so the
+//! old leader cannot be confirmed.
+//!
+//! Reads never rely on the leader lease, and so not on clocks.
 //! Confirmations are not counted by openraft alone, see
 //! [`ReadAcks`](mainstay_peer::link::read_acks::ReadAcks).
 

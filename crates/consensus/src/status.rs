@@ -140,7 +140,9 @@ impl ReadOnlyReason {
             }
             Self::Operator => "mainstay read-only off lets writes in again",
             Self::Import => "it ends with the import: repeat mainstay import-etcd to go on with it",
-            Self::DisasterRecovery => "use the primary site, which mainstay dr status names",
+            Self::DisasterRecovery => {
+                "mainstay status shows the cause; with two sites, use the primary site"
+            }
             Self::OldFormat => {
                 "use a node that runs 0.1.4; mainstay doctor names the members that hold the format \
                  up, because they are down or run an older release"
@@ -148,7 +150,7 @@ impl ReadOnlyReason {
             Self::Disputed => {
                 "bring missing voters back; if that does not end it, restart one voter after the \
                  other, which loads its store from its disk again; if a voter has lost its data and \
-                 cannot start, nothing can confirm the data of the others: restore a backup, or \
+                 cannot start, nothing can confirm the data of the others: restore the cluster, or \
                  restart them once more to go on with their data, which may be wrong"
             }
         }

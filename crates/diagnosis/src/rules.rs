@@ -131,7 +131,7 @@ fn without_cluster(deployment: &Deployment) -> Condition {
             .advise(
                 "Follow what the nodes report. Founders must all run, with the same bootstrap list.",
                 "",
-                "guides/operations.md",
+                "runbook/restored-cluster.md",
             );
     }
     let names = list(missing.iter().map(|founder| founder.name.as_str()));
@@ -144,7 +144,7 @@ fn without_cluster(deployment: &Deployment) -> Condition {
         .advise(
             format!("Start {names} with the same bootstrap list, or correct the addresses in it."),
             "",
-            "guides/operations.md",
+            "operate/production.md",
         )
 }
 
@@ -158,7 +158,7 @@ fn outsiders(deployment: &Deployment) -> impl Iterator<Item = Condition> {
         Condition::new(State::Outsider, Severity::Warning, headline)
             .about(&outsider.endpoint)
             .with_all(outsider.trouble.iter().map(|trouble| format!("It reports: {trouble}.")))
-            .advise("Let it join, or remove it from the endpoints.", "", "guides/membership.md")
+            .advise("Let it join, or remove it from the endpoints.", "", "operate/members.md")
     })
 }
 

@@ -37,19 +37,20 @@ named_enum! {
     pub enum State {
         /// No node responds.
         NoResponse = "no_response",
-        /// The endpoints belong to clusters that are no pair of sites.
+        /// The endpoints belong to different clusters, which are not a primary and its standby.
         SeveralClusters = "several_clusters",
-        /// The founders of a new cluster wait for each other.
+        /// The first nodes of a new cluster are waiting for each other.
         Founding = "founding",
-        /// A cluster has no leader with a quorum.
+        /// A cluster has no leader with a quorum, or its leader cannot commit writes.
         NoQuorum = "no_quorum",
         /// The primary site is lost, and the standby has not taken over.
         PrimaryLost = "primary_lost",
-        /// Another cluster holds the name of a site.
+        /// A new cluster rejects writes, because another cluster already uses its site name or its
+        /// archive.
         Fenced = "fenced",
-        /// A cluster has lost entries that it had committed.
+        /// A cluster lacks writes that it has archived, for example because its disks were rolled back.
         Forked = "forked",
-        /// A member has acknowledged writes that its cluster has lost.
+        /// One member still has acknowledged writes that the rest of the cluster has lost.
         LostWrites = "lost_writes",
         /// The stores of the voters differ, and no majority agrees.
         Disputed = "disputed",
@@ -57,15 +58,15 @@ named_enum! {
         RepairGivenUp = "repair_given_up",
         /// A member has found damage in its memory or its files.
         Damaged = "damaged",
-        /// A member repairs its damage, or waits to.
+        /// A member is repairing its damage, or is waiting to begin.
         Repairing = "repairing",
         /// The store is at its quota, or disks are full.
         Full = "full",
         /// The storage of a member failed.
         StorageFailed = "storage_failed",
-        /// A member states a fact that is a condition by itself; see [`Condition::fact`](crate::Condition::fact).
+        /// A member reports a problem of its own, such as a lack of memory or a failed restore drill.
         NodeFault = "node_fault",
-        /// The sites are changing roles.
+        /// The primary and the standby are swapping roles.
         ChangingRoles = "changing_roles",
         /// The standby has taken over from a lost primary.
         FailedOver = "failed_over",
@@ -73,45 +74,45 @@ named_enum! {
         WitnessAway = "witness_away",
         /// The archive cannot be used.
         ArchiveAway = "archive_away",
-        /// No standby follows the primary.
+        /// The standby site is down, or no longer copies the primary's changes.
         StandbyLost = "standby_lost",
         /// A site raises an alarm that no other condition explains.
         SiteAlarm = "site_alarm",
         /// A member is down.
         MemberDown = "member_down",
-        /// A member runs, but has no contact with the leader.
+        /// A member is running, but has no contact with the leader or lags behind it.
         MemberCutOff = "member_cut_off",
-        /// The witness works without some of its voters.
+        /// The witness works, but some of its voters are down.
         WitnessDegraded = "witness_degraded",
         /// A new node is replacing a member.
         Replacing = "replacing",
-        /// At the present trend, the store reaches its quota.
+        /// At the current rate, the store will reach its quota.
         QuotaRunsOut = "quota_runs_out",
-        /// At the present trend, the disk of a member fills up.
+        /// At the current rate, a member's disk will fill up.
         DiskRunsOut = "disk_runs_out",
-        /// At the present trend, a member reaches its limit of memory.
+        /// At the current rate, a member will reach its memory limit.
         MemoryRunsOut = "memory_runs_out",
-        /// The disk of a voter is much slower than its peers' and than it was.
+        /// A voter's disk has become much slower than those of the others.
         SlowDisk = "slow_disk",
-        /// The links of a voter are much slower than its peers' and than they were.
+        /// A voter's links have become much slower than those of the others.
         SlowLinks = "slow_links",
         /// A node responds, but is in no cluster.
         Outsider = "outsider",
         /// A client address does not respond.
         Unreachable = "unreachable",
-        /// A measurement is beyond its threshold.
+        /// One of the checks of `mainstay doctor` has crossed its threshold.
         CheckFailed = "check_failed",
         /// An operator or an import has made the cluster read-only.
         ReadOnly = "read_only",
-        /// A member is reserved, or has no vote yet.
+        /// A new member has not started yet, or has no vote yet.
         Joining = "joining",
         /// No voter is in the preferred zone, or the nodes prefer different ones.
         PreferredZone = "preferred_zone",
-        /// Options of a member differ from the replicated rules, or from those of the others.
+        /// A member's options differ from the stored rules, or from those of the other members.
         OptionsDiffer = "options_differ",
         /// Nothing wrong was found, but a member or the other site could not be checked.
         Unknown = "unknown",
-        /// The nodes that were asked are a sound standby.
+        /// The nodes that were asked belong to a healthy standby that knows no address of its primary.
         Standby = "standby",
         /// Nothing is wrong.
         Healthy = "healthy",

@@ -68,7 +68,7 @@ table! {
     /// The node is not a member of any cluster.
     NotMember "not_member" => Rule::through(&[State::Founding, State::Outsider])
         .fails(Check::Member, Blocks::Everything);
-    /// A node in the `bootstrap` list does not respond. The subject is its name, and the detail is
+    /// A node in the `bootstrap` list does not respond. The fact's subject is its name, and the detail is
     /// its peer address.
     FounderMissing "founder_missing" => Rule::through(&[State::Founding]);
     /// The node is a learner, so it has no vote.
@@ -78,7 +78,7 @@ table! {
     NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness);
     /// The leader is in contact with a quorum, but it has committed nothing for several seconds, or
-    /// its links drop large messages. In the latter case, the subject is `large`.
+    /// its links drop large messages. In the latter case, the fact's subject is `large`.
     NotCommitting "not_committing" => Rule::through(&[State::NoQuorum])
         .fails(Check::Leader, Blocks::Readiness);
     /// The node is in contact with the leader, but gets no entries from it or cannot forward
@@ -95,15 +95,15 @@ table! {
         severity: Severity::Critical,
         headline: "refuses writes, because the data format in force is too old",
         advice: "Start all members, and the standby if there is one, with 0.1.4 or later.",
-        page: "runbook/rolling-upgrade.md",
+        page: "operate/members.md#restarts-and-upgrades",
     })
     .fails(Check::Leader, Blocks::Readiness)
     .alerts_read_only();
-    /// The node is the leader, and cannot send its log to a running member. The subject is that
+    /// The node is the leader, and cannot send its log to a running member. The fact's subject is that
     /// member's name.
     ReplicationFailing "replication_failing" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .alerts("replication_failing", HOLD);
-    /// A member responds only at its former peer address. The subject is its name.
+    /// A member responds only at its former peer address. The fact's subject is its name.
     FormerAddressInUse "former_address_in_use" => Rule::remark();
     /// The node's peer address differs from the one that its cluster has stored for it.
     PeerAddressChanged "peer_address_changed" => Rule::remark();
@@ -112,7 +112,7 @@ table! {
         severity: Severity::Notice,
         headline: "is shutting down",
         advice: "Send requests to the other nodes.",
-        page: "guides/operations.md",
+        page: "operate/members.md#restarts-and-upgrades",
     })
     .fails(Check::Running, Blocks::Everything);
 
@@ -138,10 +138,10 @@ table! {
     /// One of the node's files is damaged, but the store in its memory is intact.
     FileDamaged "file_damaged" => Rule::through(&[State::Damaged])
         .fails(Check::Storage, Blocks::Nothing);
-    /// A member still has writes that the cluster has lost. The subject is the member's name.
+    /// A member still has writes that the cluster has lost. The fact's subject is the member's name.
     LostWrites "lost_writes" => Rule::through(&[State::LostWrites]);
-    /// A member has asked to go offline for a repair, and its request was not rejected. The subject
-    /// is its id.
+    /// A member has asked to go offline for a repair, and its request was not rejected. The fact's
+    /// subject is the member's id.
     AwayForRepair "away_for_repair" => Rule::through(&[State::Repairing]);
 
     /// The disks of too many voters are nearly full.
@@ -162,7 +162,7 @@ table! {
         severity: Severity::Critical,
         headline: "refuses writes for lack of memory",
         advice: "Delete what is not needed and compact, or give the node more memory.",
-        page: "guides/sharing.md",
+        page: "runbook/full-disk.md",
     })
     .fails(Check::Memory, Blocks::Writes)
     .alerts_read_only();
@@ -170,7 +170,7 @@ table! {
     Operator "operator" => Rule::through(&[State::ReadOnly])
         .fails(Check::Operator, Blocks::Writes)
         .alerts_read_only();
-    /// An import is filling the cluster.
+    /// An import from etcd is running, so the cluster rejects writes.
     Import "import" => Rule::through(&[State::ReadOnly])
         .fails(Check::Operator, Blocks::Writes)
         .alerts_read_only();
@@ -186,7 +186,7 @@ table! {
     ArchiveFailing "archive_failing" => Rule::through(&[State::ArchiveAway, State::Forked])
         .fails(Check::Archive, Blocks::Nothing)
         .alerts("archive_behind", HOLD);
-    /// The cluster has lost entries that it had committed.
+    /// The cluster lacks writes that it has archived.
     Forked "forked" => SITE_ALARM;
     /// The background task that manages the site's role failed at its last step.
     SiteError "site_error" => SITE_ALARM;
@@ -216,17 +216,17 @@ table! {
     PrimaryUnreported "primary_unreported" => SITE_ALARM;
     /// The site cannot write to the archive.
     Unarchived "unarchived" => SITE_ALARM;
-    /// A protection that the options ask for is not in force.
+    /// The nodes' options ask for safer archive or failover rules than the cluster has stored.
     Unprotected "unprotected" => SITE_ALARM;
     /// The primary cannot compact the witness's history, which therefore keeps growing.
     WitnessGrows "witness_grows" => SITE_ALARM;
 
-    /// A background task has failed recently. The subject is its name.
+    /// A background task has failed recently. The fact's subject is its name.
     TaskFailed "task_failed" => Rule::own(OwnCondition {
         severity: Severity::Warning,
         headline: "has a background task that fails",
         advice: "Read the cause in its log.",
-        page: "guides/operations.md",
+        page: "runbook/escalation.md",
     })
     .fails(Check::Tasks, Blocks::Nothing)
     .alerts("task_failed", HOLD);
@@ -235,22 +235,22 @@ table! {
         severity: Severity::Warning,
         headline: "could not restore the archive in a drill",
         advice: "Remove the cause, and repeat the drill.",
-        page: "guides/backup.md",
+        page: "operate/archive.md#test-it",
     })
     .alerts("drill_failed", HOLD);
     /// The latest verification of the archive on this node has found damage.
     VerificationFailed "verification_failed" => Rule::own(OwnCondition {
         severity: Severity::Warning,
         headline: "has found damage in the archive",
-        advice: "Write a new base backup with mainstay backup now. When the damaged objects are \
+        advice: "Write a new full copy with mainstay backup now. When the damaged objects are \
                  replaced or removed, repeat the verification on this node.",
-        page: "guides/backup.md",
+        page: "operate/archive.md#test-it",
     });
     /// A certificate expires within two weeks.
     CertificateExpires "certificate_expires" => Rule::remark().alerts("certificate_expires", HOLD);
-    /// An error budget is being used up quickly. The subject is its name.
+    /// An error budget is being used up quickly. The fact's subject is its name.
     BudgetBurning "budget_burning" => Rule::remark().alerts("budget_burning", HOLD);
-    /// A circuit breaker is open. The subject is its name.
+    /// Calls to the archive, a webhook or the trace collector are suspended, because they keep failing.
     BreakerOpen "breaker_open" => Rule::remark().alerts("breaker_open", HOLD);
     /// Old versions of keys are filling the store, and nothing compacts them.
     HistoryGrows "history_grows" => Rule::remark();
@@ -260,11 +260,11 @@ table! {
         severity: Severity::Warning,
         headline: "refuses a client that has used up its share",
         advice: "Find the client with mainstay top, and stop or limit it.",
-        page: "guides/sharing.md",
+        page: "runbook/flooding-client.md",
     });
-    /// One client sends many requests or is often refused. Only root is told.
+    /// One client sends many requests or is often refused. Only root sees this fact.
     BusyClient "busy_client" => Rule::cause();
-    /// What takes the most space in a nearly full store. Only root is told.
+    /// The store is nearly full, and the fact names what takes the most space. Only root sees it.
     SpaceCause "space_cause" => Rule::cause();
 }
 
@@ -272,7 +272,7 @@ const ETCD_ALARM: Rule = Rule::own(OwnCondition {
     severity: Severity::Critical,
     headline: "refuses writes through the etcd API, because a client has raised an alarm",
     advice: "Remove its cause, and then the alarm, with etcdctl alarm disarm.",
-    page: "reference/etcd-compatibility.md",
+    page: "reference/etcd.md",
 })
 .alerts_read_only();
 

@@ -1,6 +1,6 @@
 //! The values from which a measurement is a warning or critical.
 //!
-//! `doctor`, `status` and the facts of a node all judge by these. `docs/reference/monitoring.md`
+//! `doctor`, `status` and the facts of a node all judge by these. `docs/reference/conditions.md`
 //! lists them; change both together.
 
 use crate::state::Severity;

@@ -4,7 +4,7 @@
 //! message, calls the service, and converts the messages of the response to JSON; a stream has one
 //! line per message. So both protocols share one implementation.
 //!
-//! The format of the JSON is that of etcd's gateway (`docs/reference/etcd-compatibility.md`): fields have the
+//! The format of the JSON is that of etcd's gateway (`docs/reference/etcd.md`): fields have the
 //! names of the protocol files, zero and empty values are omitted, 64-bit numbers are strings,
 //! bytes are base64, and enums are names.
 

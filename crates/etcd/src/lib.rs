@@ -3,7 +3,7 @@
 //! Existing etcd clients work unchanged: the gRPC services have etcd's semantics, its error texts,
 //! and those of its quirks that clients rely on. Each service is a thin translation: it converts a
 //! message to an operation of the store, calls `mainstay_service`, and converts the outcome back.
-//! `docs/reference/etcd-compatibility.md` lists all differences from etcd.
+//! `docs/reference/etcd.md` lists all differences from etcd.
 //!
 //! | module | job |
 //! |---|---|

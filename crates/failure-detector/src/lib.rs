@@ -18,7 +18,7 @@
 //! panic, not even a clock that goes backwards.
 //!
 //! Start reading at [`FailureDetector`], then `peer.rs`, `arrival_stats.rs` and `model.rs`.
-//! `docs/internals/failure-detector.md` describes the model for users and compares it with fixed timeouts.
+//! The example `detectors` compares the detector with fixed timeouts.
 
 mod arrival_stats;
 mod detector;

@@ -18,7 +18,7 @@
 //! | `request_body` | reads a body within its limit |
 //! | `response` | JSON, problem documents, common headers, and the forms that a request can ask for |
 //!
-//! axum is called as a tower service, so it owns no socket, task or clock. `docs/reference/http-api.md`
+//! axum is called as a tower service, so it owns no socket, task or clock. `docs/programs/http.md`
 //! specifies the API; its JSON is defined in `mainstay_api`.
 //! This crate makes no decisions about the store: it calls `mainstay_service` and `mainstay_admin`.
 //!

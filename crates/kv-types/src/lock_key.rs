@@ -1,7 +1,7 @@
 //! The names of the keys in the queue of a lock, an election or a semaphore.
 //!
 //! A key is `NAME/LEASE`, with the lease in hexadecimal, as in etcd's recipes. That of a semaphore
-//! is `NAME/limit=N/LEASE`, so its limit comes and goes with it (ADR 37).
+//! is `NAME/limit=N/LEASE`, so its limit comes and goes with it.
 
 use bytes::Bytes;
 

@@ -2,7 +2,7 @@
 //!
 //! [`next`] makes every such decision that no operator has asked for. It sees only [`Facts`], its own
 //! [`Memory`] and the time. It does not decide who wins: the voters do, so no decision made here can
-//! make an election unsafe. ADR 6 has the reasons.
+//! make an election unsafe. See `docs/internals/failures.md#when-leadership-changes`.
 //!
 //! ```text
 //! facts           what a node knows of itself and of the other voters

@@ -2,6 +2,9 @@
 //!
 //! After a return that was refused or did not last, the next one waits, twice as long each time.
 //! Every node follows where the leader is, because any of them may lead next.
+//!
+//! The zone is an option of each node, so nodes may disagree. A leader transfers leadership only to a
+//! voter that is in the zone and prefers it too, which has no reason to pass leadership on.
 
 use std::time::Duration;
 

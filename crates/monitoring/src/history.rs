@@ -4,7 +4,15 @@
 //! most, are in memory as well: reads are served from there, and records wait there while the disk
 //! fails. The thread sleeps until there is a record to write.
 //!
-//! ADR 2 has the reasons, and `docs/internals/storage-format.md` the files.
+//! sled has further limits, for which the copy in memory makes up:
+//!
+//! - After one failed write, sled rejects all others. The database is then reopened, and gets the
+//!   records that it lacks from memory.
+//! - sled writes when it opens a database, so on a full disk a start reads a temporary copy.
+//! - sled may panic on a damaged database. Its files are then set aside.
+//! - sled takes damage near the end of its file for a torn write, and silently drops the later records.
+//!
+//! `docs/internals/storage-format.md#local-history` describes the files.
 
 mod database;
 mod directory;

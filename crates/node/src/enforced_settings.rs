@@ -1,7 +1,8 @@
 //! Puts the replicated settings in force that the options of all voters ask for.
 //!
 //! In etcd these are flags of each member, and operators change them with a rolling restart. So the
-//! options count for a running cluster too, not only for a new one: see ADR 26.
+//! options count for a running cluster too, not only for a new one. See
+//! `docs/internals/decisions.md#options-only-propose-replicated-settings`.
 
 use std::time::Duration;
 

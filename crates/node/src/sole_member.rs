@@ -1,5 +1,7 @@
 //! The two ways in which a starting node becomes the only member of a cluster without a bootstrap
-//! list: by default, and by force. ADR 25 has the reasons.
+//! list: by default, and by force.
+//!
+//! The reasons are in `docs/internals/decisions.md#forcing-a-new-cluster-acts-once`.
 
 use std::{net::SocketAddr, path::Path, sync::Arc};
 

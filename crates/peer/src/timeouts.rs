@@ -1,4 +1,4 @@
-//! Every deadline, pause and lease that depends on the network or on disks (ADR 6).
+//! Every deadline, pause and lease that depends on the network or on disks.
 //!
 //! Each is a floor plus so many round trips and syncs as the step takes. The floors suit a local
 //! network with fast disks, and come from the settings where there is one. The times concern

@@ -1,4 +1,4 @@
-//! Finds and repairs the damage of a node, without an operator (ADR 30, ADR 31).
+//! Finds and repairs the damage of a node, without an operator. See `docs/internals/failures.md#repair`.
 //!
 //! ```text
 //! start        the remedies for a start that has failed; `start::remedy` chooses among them

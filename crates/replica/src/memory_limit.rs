@@ -2,7 +2,7 @@
 //!
 //! The shares add up to more than the whole, because not all are full at once: admission refuses
 //! requests when their sum nears the limit. Each share has a floor, below which the part would not
-//! work, and a ceiling, above which more gains nothing. `docs/reference/node.md` lists them.
+//! work, and a ceiling, above which more gains nothing.
 
 use std::sync::{
     Arc,

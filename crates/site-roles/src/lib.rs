@@ -3,7 +3,7 @@
 //! [`next_step`] says what the leader of a site does next, [`check_order`] what an operator's order
 //! changes, and [`lease_step`] what each node does about the permit. They see only [`SiteFacts`]. A
 //! fact that takes a call is asked for with [`Step::Read`]; the caller adds it, also if the call has
-//! failed, and asks again. `docs/concepts/sites.md` draws the phases.
+//! failed, and asks again. `docs/internals/two-sites.md` draws the phases.
 //!
 //! Inside the crate, a function that needs such a fact returns `Result<T, Step>`. `Err` interrupts the
 //! decision: it holds the [`Step::Read`] that gets the fact, or a [`Step::Wait`] with the obstacle.

@@ -1,5 +1,5 @@
-//! Compares places for values that leave the memory, on the pods of `mainstay bench`; ADR 33 has the
-//! results. Run `cargo run --release -p mainstay-tools --example cold_values -- STEP DIRECTORY`,
+//! Compares places for values that leave the memory, on the pods of `mainstay bench`.
+//! Run `cargo run --release -p mainstay-tools --example cold_values -- STEP DIRECTORY`,
 //! followed by `incompressible` for random bytes.
 //!
 //! | step | does |
@@ -7,6 +7,19 @@
 //! | `samples` | writes pods as single files, for the program `zstd` |
 //! | `write-files`, `write-sled` | stores 500 MB, synced after every 2 MB |
 //! | `read-files`, `read-sled` | opens that again, and reads random values |
+//!
+//! These results led to value files. They come from one run each on two shared cores, so the bytes and
+//! the CPU time say more than the latencies.
+//!
+//! | 40,000 pods, not compressed | sled 0.34, cache of 64 MiB | one file and an index |
+//! |---|---:|---:|
+//! | CPU time for writing | 4.5 s | 1.6 s |
+//! | bytes written | 1,945 MB | 504 MB |
+//! | peak memory while reading | 408 MiB | 10 MiB |
+//! | opening, with an empty page cache | 5.9 s | 14 ms |
+//! | a random read, with a warm page cache | 170 µs | 32 µs |
+//!
+//! With `zstd -3`, a pod alone becomes 3.9 times smaller, and with a trained dictionary 7.0 times.
 
 #![expect(clippy::print_stdout, reason = "the figures are its output")]
 

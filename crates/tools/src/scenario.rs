@@ -5,7 +5,7 @@
 //! chooses where the file leaves the choice open. Afterwards [`measure`] computes from the calls of the
 //! clients what the bounds are compared with.
 //!
-//! `docs/reference/scenarios.md` describes the format.
+//! `docs/programs/scenarios.md` describes the format.
 
 mod bounds;
 mod error;

@@ -13,7 +13,7 @@
 //! logs, Raft, keys or HTTP.
 //!
 //! The interfaces are used as trait objects, not as type parameters: see
-//! `docs/adr/0005-seams-are-objects.md`.
+//! `docs/internals/decisions.md#the-environment-is-a-set-of-trait-objects`.
 //!
 //! Each interface has a module, with its implementations below it: `disk`, `net`, `object_store`.
 //! `scope` has what a task inherits, `task` supervision and work on other threads. Start reading at

@@ -33,7 +33,7 @@ not ready does no harm if no ready one is above it, which lets an upgrade repair
 {{- end }}
 {{- end }}
 {{- if and $isReady $down (or $rolls (ge $ordinal $wanted)) }}
-{{- fail (printf "%s is not ready, and this upgrade would stop %s, which the quorum may need; nothing was changed. Bring %s back first. If it needs the new values for that, see Keeping the quorum in deploy/README.md" $down $pod $down) }}
+{{- fail (printf "%s is not ready, and this upgrade would stop %s, which the quorum may need; nothing was changed. Bring %s back first. If it needs the new values for that, see docs/operate/kubernetes.md#updating-a-pod-that-is-down" $down $pod $down) }}
 {{- else if and (not $isReady) (lt $ordinal $wanted) }}
 {{- $down = $pod }}
 {{- end }}

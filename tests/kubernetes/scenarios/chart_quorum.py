@@ -335,7 +335,7 @@ def _check_update_and_scaling(release: _Release) -> None:
     scale(3, *([] if is_helm_3 else ["--force-conflicts"]))
     release.upgrade("config.log=debug")
     release.wait_for_rollout()
-    passed("after kubectl scale, Helm scales again with the flag that the README names")
+    passed("after kubectl scale, Helm scales again with the flag that the manual names")
 
 
 def _check_clean_up(server: ApiServer, release: _Release) -> None:

@@ -1,4 +1,4 @@
-"""Follows docs/guides/replacing-etcd.md on members of a real etcd.
+"""Follows docs/operate/etcd.md on members of a real etcd.
 
 Commands run unchanged in a shell, except for paths and addresses. As in the runbook, each command
 of a block marked `sh until` is repeated until it succeeds.
@@ -16,18 +16,18 @@ from sandbox import REPOSITORY, Sandbox, expect, passed, real_etcd, until
 from server import Server, encoded
 from sizes import Sizes
 
-PAGE = REPOSITORY / "docs/guides/replacing-etcd.md"
+PAGE = REPOSITORY / "docs/operate/etcd.md"
 
 
 def guide(sandbox: Sandbox, _sizes: Sizes) -> None:
-    """The steps of replacing-etcd.md for kubeadm, Debian's package, Patroni and the way back."""
+    """The steps of the manual for kubeadm, Debian's package, Patroni and the way back."""
     _kubeadm(sandbox)
     _debian_with_patroni(sandbox)
 
 
 def _blocks(section: str, *kinds: str) -> list[str]:
     """The fenced blocks of a section, which must be of these kinds."""
-    text = PAGE.read_text().partition(f"\n## {section}\n")[2].partition("\n## ")[0]
+    text = PAGE.read_text().partition(f"\n### {section}\n")[2].partition("\n##")[0]
     found = re.findall(r"^```(.+?)\n(.*?)^```$", text, re.MULTILINE | re.DOTALL)
     expect(tuple(kind for kind, _ in found) == kinds, f"{section} has other blocks than {kinds}")
     return [block for _, block in found]
@@ -175,7 +175,7 @@ def _debian_with_patroni(sandbox: Sandbox) -> None:
     leader = {"key": encoded("/service/demo/leader")}
     # A linearizable read also makes each member apply the last write.
     latest = [machine.client.call("/v3/kv/range", leader)["kvs"] for machine in machines]
-    (copy,) = _blocks("Copying and restoring `member`", "sh")
+    (copy,) = _blocks("The data directory", "sh")
     for block in (stop, copy, keep, start):
         for machine, shell in zip(machines, shells):
             _on(machine, shell, block)

@@ -1,4 +1,4 @@
-//! Parses the commands in the pages of the runbook, with their expected exit codes.
+//! Parses the commands in the pages of the manual, with their expected exit codes.
 
 use std::{fs, path::PathBuf};
 
@@ -10,6 +10,8 @@ use crate::command_line::single_spaced;
 pub struct CommandBlock {
     /// The heading of its section.
     pub section: String,
+    /// The third-level heading above it in that section; empty if there is none.
+    pub subsection: String,
     /// The line number of its beginning.
     pub line: usize,
     /// Its commands, with continued lines joined.
@@ -30,10 +32,10 @@ pub struct CommandBlock {
     pub prints: Vec<String>,
 }
 
-/// A page of the runbook.
+/// A page of the manual.
 #[derive(Debug)]
 pub struct RunbookPage {
-    /// Its file name.
+    /// Its path below `docs/`.
     pub name: String,
     /// Its second-level headings, in order.
     pub sections: Vec<String>,
@@ -42,7 +44,7 @@ pub struct RunbookPage {
 }
 
 impl RunbookPage {
-    /// Reads the page `name` of the runbook.
+    /// Reads the page at the path `name` below `docs/`.
     ///
     /// # Panics
     /// If the page does not exist, or a block of commands has other words after `sh` than
@@ -62,6 +64,35 @@ impl RunbookPage {
         fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
     }
 
+    /// The text of the page `name`, in which only the sections with these second-level `headings` are
+    /// not blank. Its lines keep their numbers.
+    ///
+    /// # Panics
+    /// If the page or one of the sections does not exist.
+    #[must_use]
+    pub fn text_of_sections(name: &str, headings: &[&str]) -> String {
+        let (mut text, mut is_kept, mut found) = (String::new(), false, 0);
+        for line in Self::text_of(name).lines() {
+            if let Some(heading) = line.strip_prefix("## ") {
+                is_kept = headings.contains(&heading);
+                found += usize::from(is_kept);
+            }
+            text += if is_kept { line } else { "" };
+            text.push('\n');
+        }
+        assert_eq!(found, headings.len(), "{name} lacks one of {headings:?}");
+        text
+    }
+
+    /// Reads one section of the page `name`.
+    ///
+    /// # Panics
+    /// As [`Self::read`] and [`Self::text_of_sections`].
+    #[must_use]
+    pub fn read_section(name: &str, heading: &str) -> Self {
+        Self::parse(name, &Self::text_of_sections(name, &[heading]))
+    }
+
     /// Parses a text, which failures call `name`.
     ///
     /// # Panics
@@ -69,12 +100,14 @@ impl RunbookPage {
     #[must_use]
     pub fn parse(name: &str, text: &str) -> Self {
         let mut page = Self { name: name.to_owned(), sections: Vec::new(), steps: Vec::new() };
-        let mut configs = Vec::new();
+        let (mut configs, mut subsection) = (Vec::new(), "");
         let mut lines = text.lines().enumerate();
         while let Some((at, line)) = lines.next() {
             if let Some(section) = line.strip_prefix("## ") {
                 page.sections.push(section.to_owned());
+                subsection = "";
             }
+            subsection = line.strip_prefix("### ").unwrap_or(subsection);
             let Some(info) = line.strip_prefix("```") else { continue };
             let block = lines.by_ref().map(|(_, line)| line).take_while(|line| *line != "```");
             let block: Vec<&str> = block.collect();
@@ -88,6 +121,7 @@ impl RunbookPage {
             }
             let mut step = CommandBlock {
                 section: page.sections.last().cloned().unwrap_or_default(),
+                subsection: subsection.to_owned(),
                 line: at + 1,
                 commands: commands(&block),
                 exits: vec![0],
@@ -122,13 +156,13 @@ impl CommandBlock {
     }
 }
 
-/// The file names of all pages.
+/// The file names of all pages in the directory `part` of the manual, sorted.
 ///
 /// # Panics
-/// If the directory of the runbook does not exist.
+/// If the directory does not exist.
 #[must_use]
-pub fn pages() -> Vec<String> {
-    let entries = fs::read_dir(directory()).expect("there is a runbook");
+pub fn pages(part: &str) -> Vec<String> {
+    let entries = fs::read_dir(directory().join(part)).expect("the manual has that part");
     let names = entries.map(|entry| entry.expect("it can be listed").file_name());
     let mut names: Vec<_> = names.map(|name| name.to_string_lossy().into_owned()).collect();
     names.sort();
@@ -136,7 +170,7 @@ pub fn pages() -> Vec<String> {
 }
 
 fn directory() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs/runbook")
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../docs")
 }
 
 /// The commands of a block. Lines that end in a backslash are joined with the next one.

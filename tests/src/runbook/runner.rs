@@ -344,8 +344,6 @@ impl RunbookRunner {
                 self.systemctl(&what, args).await;
             } else if let Some(flags) = flags_of_dev_cluster(command) {
                 self.start_dev(flags).await;
-            } else if let Some((program, pid_file)) = command.split_once(" & echo $! > ") {
-                self.start_in_background(program, pid_file);
             } else if let Some(name) = step.running.as_ref().filter(|_name| is_last) {
                 self.start_command(name, command);
             } else if command.starts_with("export ") || command.starts_with(". ") {
@@ -428,8 +426,9 @@ impl Drop for RunbookRunner {
 
 /// The flags of a `mainstay dev` that starts a cluster and keeps running.
 fn flags_of_dev_cluster(command: &str) -> Option<&str> {
-    let flags = command.strip_prefix("mainstay dev ")?;
-    (flags.starts_with("--") && !flags.contains("--scenario")).then_some(flags)
+    let flags = command.strip_prefix("mainstay dev")?;
+    let starts = flags.is_empty() || flags.starts_with(" --") && !flags.contains("--scenario");
+    starts.then_some(flags)
 }
 
 fn read_options(file: &Path) -> toml::Table {

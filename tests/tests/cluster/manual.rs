@@ -3,7 +3,7 @@
 //! The guides that are followed from top to bottom are tested here. The modules test those that
 //! need a preparation or a check between two blocks of commands.
 
-mod backups;
+mod archive;
 mod clients;
 mod coverage;
 mod members;
@@ -20,8 +20,8 @@ use mainstay_tests::{
 use self::reader::start_cluster;
 use crate::{PROGRAM, cluster::security::users::enable_for_root_and_ann};
 
-const HTTP_API: &str = include_str!("../../../docs/reference/http-api.md");
-const CURL_GUIDE: &str = include_str!("../../../docs/guides/curl.md");
+const SETTINGS: &str = include_str!("../../../docs/operate/members.md");
+const CURL_GUIDE: &str = include_str!("../../../docs/operate/curl.md");
 
 async fn follow(page: &RunbookPage) -> RunbookRunner {
     let mut runner = RunbookRunner::for_dev(PROGRAM).await;
@@ -31,7 +31,7 @@ async fn follow(page: &RunbookPage) -> RunbookRunner {
 
 /// A guide whose commands must print exactly what it shows, unless they are meant to fail.
 pub(crate) fn guide(name: &str) -> RunbookPage {
-    let mut page = RunbookPage::read(&format!("../guides/{name}"));
+    let mut page = RunbookPage::read(name);
     for step in page.steps.iter_mut().filter(|step| step.exits != [1]) {
         step.prints = vec![single_spaced(&step.shown)];
     }
@@ -41,7 +41,7 @@ pub(crate) fn guide(name: &str) -> RunbookPage {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_transactions_and_watches_prints_what_it_shows() {
-    let page = guide("transactions-and-watches.md");
+    let page = guide("programs/keys.md");
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
     start_cluster(&mut runner).await;
     // A follower may acknowledge a write before it has applied it; a read there waits for that.
@@ -61,7 +61,7 @@ async fn the_guide_to_sharing_names_a_team_and_limits_it() {
     runner.follow(&login).await;
     runner.keep_exports();
     runner.succeeds("mainstay --user ann:secret put app/state/1 v").await;
-    runner.follow(&RunbookPage::read("../guides/sharing.md")).await;
+    runner.follow(&RunbookPage::read("operate/sharing.md")).await;
     let settings = runner.succeeds("mainstay protection --node n3").await;
     assert!(settings.contains("client_rate\t2000\tn3\tyes"), "{settings}");
 }
@@ -70,9 +70,9 @@ async fn the_guide_to_sharing_names_a_team_and_limits_it() {
 #[ignore = "second tier"]
 async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() {
     let Some(_curl) = or_skip(find_curl()) else { return };
-    let mut page = RunbookPage::read("../tutorial.md");
+    let mut page = RunbookPage::read("start/tutorial.md");
     // The tests of `chaos` run this section.
-    page.steps.retain(|step| step.section != "7. Simulate a failure");
+    page.steps.retain(|step| step.section != "5. Simulate a failure");
     // `get` prints the same to a pipe and to a terminal.
     let ends_with_get = |step: &&mut CommandBlock| {
         step.commands.last().is_some_and(|it| it.starts_with("mainstay get"))
@@ -81,39 +81,21 @@ async fn the_tutorial_works_from_the_first_write_to_the_return_of_a_lost_site() 
         let last_line = step.shown.lines().last().expect("the page shows what it prints");
         step.prints = vec![single_spaced(last_line)];
     }
-    let runner = follow(&page).await;
+    let second_cluster = page.steps.iter().position(|step| step.section == "4. Lose a site");
+    let steps = page.steps.split_off(second_cluster.expect("is there"));
+    let mut runner = follow(&page).await;
+    assert_eq!(runner.run("mainstay get app/colour").await.stdout, "blue\n");
+    runner.stop("dev").await;
+    runner.follow(&RunbookPage { steps, ..page }).await;
     assert_eq!(runner.run("mainstay get app/colour").await.stdout, "red\n");
-    assert_eq!(runner.run("mainstay get app/size").await.stdout, "large\n");
-}
-
-#[tokio::test]
-#[ignore = "second tier"]
-async fn the_guide_to_sites_leads_from_nothing_to_a_drill_a_failover_and_back() {
-    let mut page = RunbookPage::read("../guides/sites.md");
-    let stable: [&[&str]; 6] = [
-        &["a primary", "b standby"],
-        &["hello"],
-        &["epoch 3", "loses no acknowledged write"],
-        &["b switchover_drill", "a switchover"],
-        &["b primary"],
-        &["again"],
-    ];
-    let shown: Vec<_> = page.steps.iter_mut().filter(|step| !step.shown.is_empty()).collect();
-    assert_eq!(shown.len(), stable.len());
-    for (step, words) in shown.into_iter().zip(stable) {
-        step.prints = words.iter().map(|words| (*words).to_owned()).collect();
-        assert!(step.is_printed_in(&step.shown), "line {} shows something else", step.line);
-    }
-    let mut runner = RunbookRunner::for_dev(PROGRAM).await;
-    runner.replace("/tmp/first-drill", &runner.file("").display().to_string());
-    runner.follow(&page).await;
+    assert_eq!(runner.run("mainstay get app/shape").await.stdout, "round\n");
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_guide_to_curl_does_every_task() {
     let Some(_curl) = or_skip(find_curl()) else { return };
-    let mut page = RunbookPage::read("../guides/curl.md");
+    let mut page = RunbookPage::read("operate/curl.md");
     // The values that follow from the commands; ids, times and revisions vary.
     let stable = ["understood", "state", "headline", "key_text", "value_text", "deleted", "done"];
     for step in &mut page.steps {
@@ -129,7 +111,7 @@ async fn the_guide_to_curl_does_every_task() {
 #[tokio::test]
 #[ignore = "second tier"]
 async fn the_examples_of_the_guide_to_locks_work() {
-    const GUIDE: &str = include_str!("../../../docs/guides/locks.md");
+    const GUIDE: &str = include_str!("../../../docs/programs/locks.md");
     let Some(_curl) = or_skip(find_curl()) else { return };
     let block = |language: &str| {
         let (_before, rest) = GUIDE.split_once(&format!("```{language}\n")).expect("is there");
@@ -138,7 +120,7 @@ async fn the_examples_of_the_guide_to_locks_work() {
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     let url = runner.client("n1").url().to_owned();
     runner.replace("http://127.0.0.1:2379", &url);
-    runner.follow(&RunbookPage::read("../guides/locks.md")).await;
+    runner.follow(&RunbookPage::read("programs/locks.md")).await;
 
     // The tests of the Rust client run this example.
     let example = include_str!("../../../crates/client/examples/discovery.rs");
@@ -189,6 +171,6 @@ async fn every_cluster_setting_is_in_the_table_with_its_default() {
             "format" | "quota_bytes" => String::new(),
             _ => format!("{} |", value.to_string().trim_matches('"')),
         };
-        assert!(HTTP_API.contains(&format!("\n| `{name}` | {default}")), "{name} = {value}");
+        assert!(SETTINGS.contains(&format!("\n| `{name}` | {default}")), "{name} = {value}");
     }
 }

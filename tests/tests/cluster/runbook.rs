@@ -15,12 +15,14 @@ use mainstay_tests::{BackgroundWriter, RunbookPage, pages, until};
 use self::deployment::{SITE_A, SOME, archived, destroy, production};
 
 /// The pages that are tested here and in the modules.
-const TESTED: [&str; 23] = [
+const TESTED: [&str; 19] = [
     "archive-unreachable.md",
+    "certificates.md",
     "damaged-data.md",
     "deleted-keys.md",
     "failing-link.md",
     "fenced-site.md",
+    "flooding-client.md",
     "forked-cluster.md",
     "full-disk.md",
     "leaked-token.md",
@@ -32,22 +34,27 @@ const TESTED: [&str; 23] = [
     "lost-writes.md",
     "new-addresses.md",
     "restored-cluster.md",
-    "rolling-upgrade.md",
-    "rotating-authority.md",
-    "securing.md",
-    "sites-without-archive.md",
     "slow-disk.md",
-    "tuning.md",
-    "wiped-node.md",
 ];
 
 /// Reads a page and checks that it has all required sections.
 fn page(name: &str) -> RunbookPage {
-    let page = RunbookPage::read(name);
+    let page = RunbookPage::read(&format!("runbook/{name}"));
     assert_eq!(page.sections, ["Symptom", "Check", "Act", "Verify"], "{name}");
     for section in ["Check", "Act"] {
         assert!(page.steps.iter().any(|step| step.section == section), "{name}: {section}");
     }
+    page
+}
+
+/// A page with several cases, without the subsections of those that do not apply.
+fn page_for(name: &str, cases: &[&str]) -> RunbookPage {
+    let mut page = page(name);
+    for case in cases {
+        assert!(page.steps.iter().any(|step| step.subsection == *case), "{name} lacks {case:?}");
+    }
+    page.steps
+        .retain(|step| step.subsection.is_empty() || cases.contains(&step.subsection.as_str()));
     page
 }
 
@@ -61,12 +68,11 @@ fn page_without(name: &str, words: &[&str]) -> RunbookPage {
 
 #[test]
 fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
-    let found: BTreeSet<_> = pages().into_iter().filter(|name| name != "README.md").collect();
-    let with_commands = found.iter().filter(|name| !RunbookPage::read(name).steps.is_empty());
-    assert_eq!(with_commands.collect::<Vec<_>>(), TESTED);
-    let list =
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/runbook/README.md"));
-    let list = list.expect("the runbook has a list");
+    let found: BTreeSet<_> = pages("runbook").into_iter().filter(|it| it != "README.md").collect();
+    let has_commands =
+        |name: &&String| !RunbookPage::read(&format!("runbook/{name}")).steps.is_empty();
+    assert_eq!(found.iter().filter(has_commands).collect::<Vec<_>>(), TESTED);
+    let list = RunbookPage::text_of("runbook/README.md");
     for name in found {
         assert!(list.contains(&format!("({name})")), "{name} is not on the list");
     }
@@ -74,8 +80,8 @@ fn every_page_with_commands_has_a_test_and_every_page_is_on_the_list() {
 
 #[test]
 fn no_page_edits_a_file_with_sed() {
-    for name in pages() {
-        assert!(!RunbookPage::text_of(&name).contains("sed -i"), "{name}");
+    for name in pages("runbook") {
+        assert!(!RunbookPage::text_of(&format!("runbook/{name}")).contains("sed -i"), "{name}");
     }
 }
 
@@ -84,11 +90,12 @@ fn no_page_edits_a_file_with_sed() {
 async fn a_node_that_is_down_is_brought_back_and_one_whose_data_is_lost_rejoins() {
     let Some((mut runner, history)) = production().await else { return };
     runner.kill("n3").await;
-    runner.follow(&page("lost-node.md")).await;
+    runner.run("mainstay doctor --data-dir /var/lib/mainstay/n3").await.expect_exit(0);
+    runner.follow(&page_for("lost-node.md", &["The data is intact"])).await;
     history.assert_kept_by(&runner.client("n3")).await;
 
     runner.kill("n3").await;
-    runner.follow(&page("wiped-node.md")).await;
+    runner.follow(&page_for("lost-node.md", &["The data is lost"])).await;
     runner.run("ls /var/lib/mainstay/n3.lost-*/folder").await.expect_exit(0);
     history.assert_kept_by(&runner.client("n3")).await;
 }
@@ -111,9 +118,28 @@ async fn a_store_at_its_quota_takes_writes_again_when_old_keys_are_gone() {
         written += 1;
         assert!(written < 20, "the quota of 16 MiB takes {written} values of 1 MiB");
     }
+    runner.run("mainstay health").await.expect_exit(4);
     runner.follow(&page("full-disk.md")).await;
     // The page compacts old revisions.
     history.assert_newest_kept_by(&client).await;
+}
+
+#[tokio::test]
+#[ignore = "second tier"]
+async fn a_flooding_user_is_blocked_and_loses_its_leases_until_the_block_is_removed() {
+    let Some((mut runner, _history)) = production().await else { return };
+    let as_shop = "mainstay --user shop:secret";
+    runner.succeeds(&format!("{as_shop} lease grant 1h")).await;
+    let mut page = page("flooding-client.md");
+    let removal = page.steps.iter().position(|step| step.commands[0].ends_with("=default"));
+    let steps = page.steps.split_off(removal.expect("the page removes the block"));
+    runner.follow(&page).await;
+    let write = format!("{as_shop} put shop/flood 1");
+    let refused = runner.run(&write).await;
+    assert!(refused.expect_exit(4).stderr.contains("user_rate"), "{refused:?}");
+    assert_eq!(runner.succeeds("mainstay lease list --of-user shop").await, "");
+    runner.follow(&RunbookPage { steps, ..page }).await;
+    runner.succeeds(&write).await;
 }
 
 #[tokio::test]
@@ -177,12 +203,11 @@ async fn a_directory_that_root_has_taken_over_is_refused_with_its_owner_and_the_
 #[ignore = "second tier"]
 async fn a_cluster_is_measured_upgraded_under_load_and_a_directory_is_moved_to_another_disk() {
     let Some((mut runner, before)) = production().await else { return };
-    runner.follow(&page("tuning.md")).await;
     runner.follow(&page("failing-link.md")).await;
 
     let clients = SITE_A.map(|name| runner.client(name));
     let writer = BackgroundWriter::start(&clients, "upgrade", 8);
-    runner.follow(&page("rolling-upgrade.md")).await;
+    runner.follow(&RunbookPage::read_section("operate/members.md", "Restarts and upgrades")).await;
     writer.acknowledges(SOME).await;
     let history = writer.stop().await;
 
@@ -230,6 +255,7 @@ async fn deleted_keys_are_put_back_from_the_archive_and_a_lost_archive_is_replac
         Ok(())
     })
     .await;
-    runner.follow(&page("archive-unreachable.md")).await;
+    runner.run("mainstay backup status").await.expect_exit(1);
+    runner.follow(&page_for("archive-unreachable.md", &["The archive is lost for good"])).await;
     history.assert_newest_kept_by(&client).await;
 }

@@ -17,7 +17,7 @@ pub(crate) struct Difference {
     pub(crate) since: Option<Version>,
     /// The first version of etcd without this behaviour.
     pub(crate) before: Option<Version>,
-    /// The text in `docs/reference/etcd-compatibility.md`.
+    /// The text in `docs/reference/etcd.md`.
     pub(crate) documented: &'static str,
 }
 
@@ -45,7 +45,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "alarms",
         "=",
         "= header{cluster_id:1,member_id:1,revision:1000,raft_term:1}",
-        "etcd 3.4 gives no header",
+        "etcd 3.4 sends none",
     ),
     before(
         3,
@@ -53,7 +53,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "alarms-of-clients",
         "= alarms",
         "= header{cluster_id:1,member_id:1,revision:1000,raft_term:1},alarms",
-        "etcd 3.4 gives no header",
+        "etcd 3.4 sends none",
     ),
     before(
         3,
@@ -125,7 +125,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "downgrades",
         "! Unimplemented unknown method Downgrade for service etcdserverpb.Maintenance",
         "! FailedPrecondition etcdserver: no inflight downgrade job",
-        "refused in etcd's words (3.5 and later)",
+        "with the error text of etcd 3.5 and later",
     ),
     before(
         3,
@@ -193,7 +193,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "a-key-put-beside-a-delete-without-an-end",
         "= header{cluster_id:1,member_id:1,revision:1001,raft_term:1},succeeded:true,responses:[{response_delete_range{header{revision:1000}}},{response_put{header{revision:1001}}}]",
         "! InvalidArgument etcdserver: duplicate key given in txn request",
-        "beside a delete of everything from a lower key on",
+        "a key that a delete without a range end covers",
     ),
 ];
 
@@ -235,56 +235,37 @@ const fn always(
 }
 
 /// The documentation for users.
-const DOCUMENT: &str =
-    concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/etcd-compatibility.md");
+const DOCUMENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/etcd.md");
 
 /// Rows of the documentation with a difference that no case can show, and the reason.
 const NOT_COMPARED: &[(&str, &str)] = &[
-    ("| learners |", "etcd is one node here"),
-    ("| a read during a change of leader |", "etcd is one node here"),
-    ("| `traceparent` metadata |", "a trace id shows in no response"),
-    ("| sizes |", "held by the tests of the node"),
-    ("| a message that does not arrive |", "held by the tests of the API"),
-    ("| a head of a request |", "held by the tests of the node"),
-    ("| calls at a time |", "so many are not made here"),
-    ("| connections |", "so many are not made here"),
-    ("| pings |", "held by the tests of the node"),
-    ("| an operator made", "etcd has no such thing"),
-    ("| several errors in one request |", "the random histories allow for it"),
-    ("| `Compact`: `revision` |", "every case begins compacted"),
-    ("| `Compact`: `physical` |", "when memory is freed shows in no response"),
+    ("| Learners |", "etcd is one node here"),
+    ("| A read during a leader change |", "etcd is one node here"),
+    ("| A serializable read at a follower |", "etcd is one node here"),
+    ("| Sizes |", "held by the tests of the node"),
+    ("| Connections |", "held by the tests of the node and of the API"),
+    ("| Overload |", "so many calls are not made here"),
+    ("| Read-only mode", "etcd has no such thing"),
+    ("| Several errors in one request |", "the random histories allow for it"),
+    ("| `Txn`: invalid compares |", "no case sends such a one"),
+    ("| `Compact` |", "every case begins compacted, and freed memory shows in no response"),
     ("| `progress_request` |", "a response that etcd never gives cannot be waited for"),
-    ("| the size of a message of a watch |", "no case has such large values"),
-    ("| `cancel_reason` |", "nothing is stopped here"),
-    ("| watchers |", "so many are not made here"),
-    ("| a change of leader |", "etcd is one node here"),
-    ("| `MemberAdd`", "members come and go in the tests of the cluster"),
-    ("| `MemberPromote` |", "members come and go in the tests of the cluster"),
-    ("| `MemberUpdate`", "members come and go in the tests of the cluster"),
-    ("| `LeaseGrant` at the quota |", "no store is full here"),
-    ("| a `Txn` that writes |", "held by the tests of the cluster"),
-    ("| `Alarm`: `ACTIVATE`", "held by the tests of the node"),
+    ("| Watch messages |", "no case has such large values"),
+    ("| Leases at a leader change |", "etcd is one node here"),
+    ("| Waiting for a lock |", "held by the tests of the cluster"),
+    ("| `Member", "members come and go in the tests of the cluster"),
+    ("| `Defragment` |", "the response is the same"),
     ("| `Snapshot` |", "held by the tests of snapshots and of the node"),
-    ("| `grpc.health.v1`", "held by the tests of the node"),
-    ("| tokens |", "no case lasts that long"),
-    ("| a new password |", "held by the tests of the cluster"),
-    ("| a watch whose user", "held by the tests of the cluster"),
-    ("| `Compact` |", "shown in the documentation of security"),
-    ("| `LeaseGrant` without a user |", "shown in the documentation of security"),
-    ("| `AuthStatus` without a user |", "shown in the documentation of security"),
-    ("| a login of a user without a password |", "no case has such a user"),
-    ("| an empty password |", "held by the tests of the node"),
-    ("| `LeaseLeases` |", "shown in the documentation of security"),
-    ("| lease ids below 0 |", "shown in the documentation of security"),
-    ("| wrong passwords |", "no case is wrong so often"),
-    ("| passwords |", "no case has such a long one"),
-    ("| a stream whose first document", "no case sends such a one"),
-    ("| an unknown field or name of an enum in", "held by the tests of the gateway"),
+    ("| Tokens |", "no case lasts that long"),
+    ("| Passwords |", "held by the tests of the node and of the cluster"),
+    ("| A watch whose user", "held by the tests of the cluster"),
+    ("| Permissions |", "held by the test of every call's permissions"),
+    ("| Unknown names in a transaction |", "held by the tests of the gateway"),
     ("| WebSocket |", "what is not there has no response"),
-    ("| CORS headers", "what is not there has no response"),
+    ("| CORS |", "what is not there has no response"),
     ("| `/health` |", "held by the tests of the node"),
     ("| `/livez`, `/readyz` |", "held by the tests of the node"),
-    ("| `/livez/serializable_read`", "held by the tests of the node"),
+    ("| `grpc.health.v1`", "held by the tests of the node"),
 ];
 
 /// Compares the list with the documentation in both directions.
@@ -293,30 +274,29 @@ const NOT_COMPARED: &[(&str, &str)] = &[
 /// If the documentation lacks a listed difference, or contains one that is not listed.
 pub(crate) fn assert_documented() {
     let text = fs::read_to_string(DOCUMENT).expect("the document is there");
-    let rows: Vec<_> = text.lines().filter(|line| line.starts_with('|')).collect();
+    let rows: Vec<_> = text
+        .lines()
+        .filter(|line| line.starts_with("| ") && !line.starts_with("| Topic |"))
+        .collect();
     for known in DIFFERENCES {
         assert!(
             rows.iter().any(|row| row.contains(known.documented)),
-            "docs/reference/etcd-compatibility.md does not say {:?}, as case {} shows",
+            "docs/reference/etcd.md does not say {:?}, as case {} shows",
             known.documented,
             known.case
         );
     }
-    for row in rows.iter().filter(|row| names_a_difference(row)) {
+    for row in &rows {
         assert!(
             DIFFERENCES.iter().any(|known| row.contains(known.documented))
                 || NOT_COMPARED.iter().any(|(start, _why)| row.starts_with(start)),
-            "no case shows what docs/reference/etcd-compatibility.md says: {row}"
+            "no case shows what docs/reference/etcd.md says: {row}"
         );
     }
     for (start, why) in NOT_COMPARED {
         assert!(
-            rows.iter().any(|row| row.starts_with(start) && names_a_difference(row)),
-            "docs/reference/etcd-compatibility.md names no difference in {start:?}, not compared because {why}"
+            rows.iter().any(|row| row.starts_with(start)),
+            "docs/reference/etcd.md names no difference in {start:?}, not compared because {why}"
         );
     }
-}
-
-fn names_a_difference(row: &str) -> bool {
-    ["**different**", "**Different**", "**absent**"].iter().any(|mark| row.contains(mark))
 }

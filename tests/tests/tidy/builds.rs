@@ -1,5 +1,5 @@
-//! Checks that one build serves `cargo run` and the first tier of tests (ADR 34), and that no
-//! manifest leaves a test out of it.
+//! Checks that one build serves `cargo run` and the first tier of tests, and that no manifest
+//! leaves a test out of it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -40,21 +40,37 @@ fn documents_have_one_title() {
     }
 }
 
-/// The help and the error messages send people to sections of the manual.
+/// The help, error messages, alert rules and comments send people to pages and sections of the manual.
 #[test]
-fn sections_of_the_manual_that_the_code_refers_to_exist() {
+fn pages_and_sections_of_the_manual_that_other_files_refer_to_exist() {
+    const PARTS: [&str; 6] = ["start", "programs", "operate", "runbook", "reference", "internals"];
+    // These name pages that do not exist on purpose, or those of the last release.
+    const LEFT_OUT: [&str; 2] =
+        ["crates/console/src/pages/runbook.rs", "scripts/check-released-manual.sh"];
+    let mut files: Vec<_> = sources().collect();
+    files.extend(["deploy", "scripts"].into_iter().flat_map(|name| walk(&root().join(name))));
+    files.extend(["Cargo.toml", "deny.toml"].map(|name| root().join(name)));
+    files.retain(|file| file.is_file() && !LEFT_OUT.iter().any(|name| file.ends_with(name)));
     let mut checked = 0;
-    for source in sources() {
-        let text = read(&source);
-        let words = text.split(|it: char| !it.is_ascii_alphanumeric() && !"/.#_-".contains(it));
-        for reference in words.filter(|word| word.starts_with("docs/")) {
-            let Some((page, anchor)) = reference.trim_end_matches('.').split_once(".md#") else {
+    for file in files {
+        let bytes = std::fs::read(&file).expect("can be read");
+        let text = String::from_utf8_lossy(&bytes).replace("\\n", " ");
+        for word in text.split(|it: char| !it.is_ascii_alphanumeric() && !"/.#_-".contains(it)) {
+            let Some((page, anchor)) = word.trim_end_matches('.').split_once(".md") else {
                 continue;
             };
+            // The rules of the diagnosis leave out `docs/`.
+            let page = match page.split_once('/') {
+                Some(("docs", below)) => below,
+                Some((part, _name)) if PARTS.contains(&part) => page,
+                _other => continue,
+            };
+            let page = root().join(format!("docs/{page}.md"));
+            assert!(page.exists(), "{} refers to {word}, which is not there", relative(&file));
             assert!(
-                anchors(&read(&root().join(format!("{page}.md")))).any(|it| it == anchor),
-                "{} refers to {reference}, but the page has no such heading",
-                relative(&source)
+                anchor.is_empty() || anchors(&read(&page)).any(|it| anchor == format!("#{it}")),
+                "{} refers to {word}, but the page has no such heading",
+                relative(&file)
             );
             checked += 1;
         }

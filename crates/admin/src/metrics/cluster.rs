@@ -27,59 +27,76 @@ fn leader(node: &Node, page: &mut Page<'_>) {
     let has_leader = status.leader.is_some() && status.has_quorum && status.log_fault.is_none();
     let (leads, learns) = (status.role == Role::Leader && has_leader, status.role == Role::Learner);
     page.gauge("etcd_server_has_leader", "Whether a leader with a quorum is known", has_leader);
-    page.gauge("etcd_server_is_leader", "Whether this node leads a quorum", leads);
+    page.gauge(
+        "etcd_server_is_leader",
+        "Whether this node is the leader, and is in contact with a quorum",
+        leads,
+    );
     page.gauge("etcd_server_is_learner", "Whether this node is a learner", learns);
     let staleness = node.log.staleness().map_or(f64::INFINITY, |behind| behind.as_secs_f64());
-    page.gauge("mainstay_staleness_seconds", "How far this node may be behind", staleness);
+    page.gauge(
+        "mainstay_staleness_seconds",
+        "The most by which this node's data may be out of date",
+        staleness,
+    );
 
     let read_only = node.service.write_conditions().reason();
     page.gauge("mainstay_read_only", "Whether this node refuses writes", read_only.is_some());
     let reasons = ReadOnlyReason::ALL
         .map(|it| ([("reason", it.as_str().to_owned())], f64::from(read_only == Some(it))));
-    let help = "Why this node refuses writes: 1 for the reason, 0 for all others";
+    let help = "Why this node refuses writes: the series with the current reason is 1";
     page.gauges(("mainstay_read_only_reason", help), reasons);
 
     let voters = status.members.values().filter(|member| member.voter).count() as u64;
     let healthy = status.members.values().filter(|member| member.healthy).count() as u64;
-    page.gauge("mainstay_members", "Members, voters and learners", status.members.len() as u64);
+    page.gauge(
+        "mainstay_members",
+        "The number of members, including learners",
+        status.members.len() as u64,
+    );
     page.gauge("mainstay_voters", "Members with a vote", voters);
     page.gauge("mainstay_healthy_members", "Members that this node hears from", healthy);
     let actions = counters.autopilot_actions.into_iter();
     let actions = actions.map(|(word, count)| ([("action", word.to_owned())], count));
-    let help = "What this node did about the members by itself as the leader";
+    let help = "Promotions and removals of members that this node made automatically, by action";
     page.counters(("mainstay_autopilot_actions", help), actions);
 
-    let help = "Changes of leader that this node saw";
+    let help = "Leader changes that this node saw";
     page.counter("etcd_server_leader_changes_seen", help, status.leader_changes);
     // Every cause is present from the start, because `rate()` needs the zero before the first
     // increment.
     let by_cause = ElectionCause::WORDS.map(|cause| {
         ([("cause", cause.to_owned())], counters.elections_by_cause.get(cause).map_or(0, |it| *it))
     });
-    page.counters(
-        ("mainstay_elections", "Changes of leader that this node saw, by cause"),
-        by_cause,
-    );
+    page.counters(("mainstay_elections", "Leader changes that this node saw, by cause"), by_cause);
     let help = "How often this node asked for an election";
     page.counter("mainstay_campaigns", help, counters.campaigns);
-    let help = "Hand-overs of the leadership that this node refused";
+    let help = "Leadership transfers that this node refused";
     page.counter("mainstay_hand_overs_refused", help, counters.hand_overs_refused);
 }
 
 fn proposals(node: &Node, page: &mut Page<'_>) {
     let counters = node.cluster.counters();
-    let help = "Proposals of this node that wait";
+    let help = "Writes through this node that are waiting for their commit";
     page.gauge("etcd_server_proposals_pending", help, counters.proposals_pending);
-    let help = "Proposals of this node that were refused or are of unknown outcome";
+    let help = "Writes through this node that were rejected or whose outcome is unknown";
     page.counter("etcd_server_proposals_failed", help, counters.proposals_failed);
-    let help = "Read indexes that were not obtained";
+    let help = "Linearizable reads for which no leader responded";
     page.counter("etcd_server_read_indexes_failed", help, counters.read_indexes_failed);
-    let help = "Batches whose apply took longer than 100 ms";
+    let help = "Batches of log entries that took longer than 100 ms to apply";
     page.counter("etcd_server_slow_apply", help, counters.slow_applies);
-    let help = "Proposals of this node that were applied";
+    let help = "Writes through this node that were applied";
     page.counter("mainstay_proposals_succeeded", help, counters.proposals_committed);
-    page.counter("mainstay_proposal_batches", "Batches handed to consensus", counters.batches);
-    page.counter("mainstay_proposal_batch_entries", "Entries in batches", counters.batched_entries);
+    page.counter(
+        "mainstay_proposal_batches",
+        "Batches of writes that were appended to the log",
+        counters.batches,
+    );
+    page.counter(
+        "mainstay_proposal_batch_entries",
+        "Log entries that were appended in batches of writes",
+        counters.batched_entries,
+    );
 }
 
 fn peers(node: &Node, page: &mut Page<'_>) {
@@ -109,7 +126,7 @@ fn detector(node: &Node, page: &mut Page<'_>) {
         page.parts(times.round_trips.iter().map(|round_trip| (labels(round_trip.id), round_trip)));
     }
     let levels = detection.peers.iter().map(|peer| (labels(peer.peer), level(peer.level)));
-    let help = "What a peer is taken for: 0 never heard, 1 alive, 2 suspect, 3 failed";
+    let help = "The state of a peer: 0 never heard, 1 alive, 2 suspected, 3 failed";
     page.gauges(("mainstay_peer_level", help), levels);
     let help = "Heartbeats sent to all peers";
     page.counter("mainstay_heartbeats_sent", help, counters.heartbeats_sent);

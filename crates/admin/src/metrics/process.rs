@@ -13,12 +13,12 @@ use crate::{node::Node, report::measurements};
 
 pub(super) fn write(node: &Node, page: &mut Page<'_>) {
     let version = [([("version", VERSION.to_owned())], 1.0)];
-    page.gauges(("mainstay_build_info", "The program's version"), version);
+    page.gauges(("mainstay_build_info", "The version of the binary"), version);
     let help = "The version of etcd whose API this node serves";
     page.gauges(("etcd_server_version", help), [([("server_version", ETCD_VERSION.into())], 1.0)]);
     page.part(&measurements::capacity(node, None));
     let started = seconds(node.started_wall_ms);
-    page.gauge("process_start_time_seconds", "When the node started, since 1970", started);
+    page.gauge("process_start_time_seconds", "The Unix time at which the node started", started);
     if let Some(used) = cpu_time() {
         page.counter("process_cpu_seconds", "Processor time of the process", used.as_secs_f64());
     }
@@ -44,7 +44,7 @@ pub(super) fn write(node: &Node, page: &mut Page<'_>) {
         let first_ms = of_listener.map(|it| it.expires_at_ms).min()?;
         Some(([("listener", listener.to_owned())], seconds(first_ms)))
     });
-    let help = "When the certificate for clients or peers expires, since 1970";
+    let help = "The Unix time at which the certificate for clients or peers expires";
     page.gauges(("mainstay_certificate_expiry_timestamp_seconds", help), expiry);
 }
 

@@ -16,18 +16,22 @@ pub(super) fn write(node: &Node, page: &mut Page<'_>) {
     let help = "Whether the last attempt to use the archive failed";
     page.gauge("mainstay_archive_failing", help, backup.trouble.is_some());
     let segment = sites.archiver().status().newest_segment;
-    page.gauge("mainstay_archive_segment", "The newest segment", segment);
+    page.gauge(
+        "mainstay_archive_segment",
+        "The number of the newest upload of changes to the archive",
+        segment,
+    );
     let time = |point: Option<BackupPoint>| seconds(point.map_or(0, |point| point.time_ms));
-    let help = "The oldest time from which on every point can be restored, since 1970";
+    let help = "The Unix time from which every later moment can be restored";
     page.gauge("mainstay_archive_restorable_from_seconds", help, time(backup.oldest));
-    let help = "The time of the newest write that can be restored, since 1970";
+    let help = "The Unix time of the newest write that can be restored";
     page.gauge("mainstay_archive_restorable_to_seconds", help, time(backup.newest));
 
     page.part(&site);
     let help = "Alarms that mainstay dr status shows";
     page.gauge("mainstay_site_alarms", help, site.alarms.len() as u64);
     let rto_ms = site.history.iter().rev().find_map(|event| event.rto_ms).unwrap_or(0);
-    let help = "How long the last promotion or drill of this site took";
+    let help = "How long writes paused when this site last became the primary";
     page.gauge("mainstay_site_last_rto_seconds", help, seconds(rto_ms));
 }
 
@@ -45,8 +49,8 @@ fn drills(node: &Node, page: &mut Page<'_>) {
         "When the latest successful restore drill of this node began",
     );
     page.gauge("mainstay_restore_drill_success_timestamp_seconds", help, began);
-    let help = "How long the latest successful restore of the newest point took (RTO)";
+    let help = "How long the latest successful drill took to restore the newest state";
     page.gauge("mainstay_restore_drill_duration_seconds", help, seconds(newest.restore_ms));
-    let help = "Age of the newest archived write at that restore if later ones were missing (RPO)";
+    let help = "How many seconds of writes a real restore would have lost, by the latest drill";
     page.gauge("mainstay_restore_drill_lost_seconds", help, seconds(newest.lost_ms));
 }

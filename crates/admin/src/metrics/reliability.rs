@@ -34,7 +34,7 @@ fn error_budgets(node: &Node, budgets: &[ErrorBudget], page: &mut Page<'_>) {
             ([label(budget), ("urgency", urgency.to_string())], burns.into())
         })
     });
-    let help = "Whether the burn rates call for a page or a ticket";
+    let help = "Whether an error budget is spent so fast that somebody must act, by urgency";
     page.gauges(("mainstay_error_budget_burning", help), burning);
     // The shipped alert and the dashboard use these, so that they agree with the budgets on what a
     // failed request is.
@@ -43,7 +43,7 @@ fn error_budgets(node: &Node, budgets: &[ErrorBudget], page: &mut Page<'_>) {
             ([("budget", budget.to_string()), ("result", result.to_owned())], count)
         })
     });
-    let help = "Requests that a budget has counted as good or bad";
+    let help = "Requests that an error budget has counted, by whether they met its objective";
     page.counters(("mainstay_error_budget_requests", help), requests);
 }
 
@@ -59,13 +59,19 @@ fn breakers(breakers: &[CircuitBreaker], page: &mut Page<'_>) {
     let label = |breaker: &CircuitBreaker| ("dependency", breaker.name.clone());
     page.parts(breakers.iter().map(|breaker| ([label(breaker)], breaker)));
     let open = breakers.iter().map(|it| ([label(it)], it.open_for_ms.is_some().into()));
-    let help = "Whether calls to a dependency are suspended";
+    let help = "Whether calls to a dependency, such as the archive or a webhook, are suspended";
     page.gauges(("mainstay_circuit_breaker_open", help), open);
     let calls = breakers.iter().flat_map(|it| {
         [("succeeded", it.succeeded), ("failed", it.failed), ("rejected", it.rejected)]
             .map(|(result, count)| ([label(it), ("result", result.to_owned())], count))
     });
-    page.counters(("mainstay_dependency_calls", "Calls to a dependency"), calls);
+    page.counters(
+        (
+            "mainstay_dependency_calls",
+            "Calls to the archive, a webhook or the trace collector, by result",
+        ),
+        calls,
+    );
 }
 
 fn warnings(node: &Node, page: &mut Page<'_>) {
@@ -75,14 +81,16 @@ fn warnings(node: &Node, page: &mut Page<'_>) {
         let is_slow = warnings.slow.iter().any(|it| it.id == status.node_id && it.part() == part);
         ([("part", part.to_string())], f64::from(is_slow))
     });
-    let help = "Whether a part of this voter is much slower than its peers' and than it was";
+    let help =
+        "Whether this voter's disk or links have become much slower than those of the others";
     page.gauges(("mainstay_slow", help), slow);
     let left = RESOURCES.map(|resource| {
         let forecast = warnings.forecasts.iter().find(|it| it.resource() == resource);
         let left = forecast.map_or(f64::INFINITY, |it| seconds(it.runs_out_in_ms));
         ([("resource", resource.to_string())], left)
     });
-    let help = "Time until a resource runs out at the present trend; infinite without one";
+    let help =
+        "The time until a resource runs out at the current rate; infinite if its use does not grow";
     page.gauges(("mainstay_runs_out_in_seconds", help), left);
     let Some(zone) = warnings.preferred_zone else { return };
     let leader = status.leader.and_then(|leader| status.members.get(&leader));

@@ -142,7 +142,7 @@ fn of_certificates(certificates: &[CertificateReport], now_ms: u64) -> Option<Fa
     let (listener, name) = (&first.listener, first.name.as_deref().unwrap_or("no name"));
     let summary = format!(
         "the certificate for {listener}s {when} ({}); replace it in its file, which needs no \
-         restart; see docs/guides/security.md",
+         restart; see docs/runbook/certificates.md",
         name.escape_debug()
     );
     Some(FactKind::CertificateExpires.fact(summary))

@@ -40,7 +40,7 @@ report_part! {
         pub leader: Option<u64>,
         /// The leader's name.
         pub leader_name: Option<String>,
-        /// How bad the node's own health is, from 0 (healthy) to 8.
+        /// How overloaded this node judges itself to be, from 0 (not at all) to 8.
         #[shown(Plain, gauge = "mainstay_health_score")]
         pub score: u8,
         /// The cause of the score: `well`, `scheduling_lag`, `sync_age` or `alone`.
@@ -49,22 +49,22 @@ report_part! {
             schemars(extend("enum" = ["well", "scheduling_lag", "sync_age", "alone"]))
         )]
         pub reason: String,
-        /// How late its timers are.
+        /// How late this node's timers fire.
         #[shown(Milliseconds, gauge = "mainstay_scheduling_lag_seconds")]
         pub scheduling_lag_ms: f64,
         /// The age of its oldest unfinished sync.
         pub oldest_sync_ms: f64,
-        /// The age of a sync at which a leader hands over.
+        /// How long a sync may hang before a leader transfers leadership.
         #[shown(Milliseconds, gauge = "mainstay_stall_budget_seconds")]
         pub stall_budget_ms: f64,
         /// How many peers are suspected or have failed.
         #[shown(Count, gauge = "mainstay_silent_peers")]
         pub silent_peers: u64,
-        /// How often a pause of the node was detected.
+        /// How often this node noticed that its own process had been paused.
         #[shown(Count, counter = "mainstay_local_pauses")]
         #[serde(with = "As::<Decimal>")]
         pub local_pauses: u64,
-        /// Heartbeats from nodes that are not watched.
+        /// Heartbeats from nodes that this node does not know as members.
         #[shown(Count, counter = "mainstay_unknown_heartbeats")]
         #[serde(with = "As::<Decimal>")]
         pub unknown_heartbeats: u64,
@@ -87,11 +87,11 @@ report_part! {
             schemars(extend("enum" = ["unheard", "alive", "suspect", "failed"]))
         )]
         pub level: String,
-        /// How unlikely its present silence is, on a logarithmic scale.
+        /// How unusual a peer's current silence is, on a logarithmic scale (phi).
         /// `None` for a peer that was never heard.
         #[shown(Plain, gauge = "mainstay_peer_phi")]
         pub phi: Option<f64>,
-        /// The effective threshold of phi for suspecting it.
+        /// The value of phi from which a peer is suspected to have failed.
         #[shown(Plain, gauge = "mainstay_peer_suspect_threshold")]
         pub suspect_threshold: f64,
         /// The effective threshold of phi for regarding it as failed.
@@ -116,10 +116,10 @@ report_part! {
         pub period_ms: f64,
         /// The time since its last sign of life.
         pub silence_ms: f64,
-        /// The age of its oldest unfinished sync, as reported.
+        /// The age of a peer's oldest unfinished sync, as the peer reports it.
         #[shown(Milliseconds, gauge = "mainstay_peer_oldest_sync_seconds")]
         pub oldest_sync_ms: f64,
-        /// How late its timers are, as reported.
+        /// How late a peer's timers fire, as the peer reports it.
         #[shown(Milliseconds, gauge = "mainstay_peer_scheduling_lag_seconds")]
         pub scheduling_lag_ms: f64,
         /// The share of late intervals, from 0 to 1.
@@ -130,15 +130,15 @@ report_part! {
         /// Identifies the run of its process.
         #[serde(with = "As::<Decimal>")]
         pub incarnation: u64,
-        /// The number of accepted heartbeats.
+        /// Heartbeats received from a peer.
         #[shown(Count, counter = "mainstay_peer_heartbeats")]
         #[serde(with = "As::<Decimal>")]
         pub heartbeats: u64,
-        /// The number of lost heartbeats.
+        /// Heartbeats of a peer that were lost.
         #[shown(Count, counter = "mainstay_peer_heartbeats_missed")]
         #[serde(with = "As::<Decimal>")]
         pub missed: u64,
-        /// How often it was suspected but then heard again.
+        /// How often a peer was suspected and then responded again.
         #[shown(Count, counter = "mainstay_peer_mistakes")]
         #[serde(with = "As::<Decimal>")]
         pub mistakes: u64,
@@ -193,7 +193,7 @@ pub struct Election {
     pub previous_name: Option<String>,
     /// The time, in milliseconds since 1970 on the answering node's clock.
     pub at_ms: u64,
-    /// The cause as a word: `silence`, `operator` and so on, see `docs/reference/http-api.md`.
+    /// The cause as a word: `silence`, `operator` and so on, see `docs/start/cluster.md`.
     #[cfg_attr(
         feature = "schema",
         schemars(extend("enum" = [

@@ -12,7 +12,7 @@ report_part! {
     #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
     #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
     pub struct Times {
-        /// The leader lease in force on this node, which is the least time of a failover.
+        /// How long this node waits for a silent leader before it allows an election.
         #[shown(Milliseconds, gauge = "mainstay_leader_lease_seconds")]
         pub lease_ms: f64,
         /// The usual round trip to each peer that responds.

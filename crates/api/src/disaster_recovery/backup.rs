@@ -26,7 +26,7 @@ report_part! {
         /// The cluster whose id names the archive: this one, or the first primary of its pair of sites.
         #[serde(with = "As::<Decimal>")]
         pub cluster_id: u64,
-        /// Whether this node writes the archive. The others look there every few seconds.
+        /// Whether this node is the one that writes to the archive.
         #[shown(Plain, gauge = "mainstay_archive_writing")]
         pub archives: bool,
         /// The oldest point from which on every point can be restored, by the last inventory.
@@ -54,7 +54,7 @@ report_part! {
         #[shown(Count, counter = "mainstay_archive_failures")]
         #[serde(with = "As::<Decimal>")]
         pub failures: u64,
-        /// How often since its start this node has found archived points lost, or had to leave a gap.
+        /// How often this node has found a gap in the archive, which cannot be restored.
         #[shown(Count, counter = "mainstay_archive_gaps")]
         #[serde(with = "As::<Decimal>")]
         pub gaps: u64,

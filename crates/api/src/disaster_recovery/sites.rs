@@ -25,7 +25,7 @@ report_part! {
         /// name of this site.
         #[shown(Plain, column = "Role")]
         pub role: String,
-        /// Raised by every failover and switchover.
+        /// A counter that every failover and switchover increases.
         #[shown(Plain, column = "Epoch", gauge = "mainstay_site_epoch")]
         #[serde(with = "As::<Decimal>")]
         pub epoch: u64,
@@ -33,7 +33,7 @@ report_part! {
         #[shown(Plain, column = "Revision")]
         #[serde(with = "As::<Decimal>")]
         pub revision: u64,
-        /// Whether it takes writes.
+        /// Whether this site accepts writes.
         #[shown(Plain, gauge = "mainstay_site_open")]
         pub open: bool,
         /// Whether this node leads it, and so knows best.
@@ -43,13 +43,13 @@ report_part! {
         pub lacks_quorum: bool,
         /// Automatic failover: `off`, `observe` or `on`; `paused` in place of `on` during a pause.
         pub failover: String,
-        /// For how long this node may still count on the permit.
+        /// The time until this site's permit from the witness expires.
         /// `None` without a witness, and at a standby.
         #[shown(Milliseconds, gauge = "mainstay_site_permit_seconds", zero_if_unknown)]
         pub permit_ms: Option<u64>,
         /// For how long a permit lasts after its last renewal; `None` without a witness.
         pub permit_ttl_ms: Option<u64>,
-        /// At a standby: the age of its state, by the wall clocks of both sites.
+        /// How far a standby's data is behind, by the wall clocks of both sites.
         #[shown(Milliseconds, column = "Lag", gauge = "mainstay_site_lag_seconds", zero_if_unknown)]
         pub lag_ms: Option<u64>,
         /// The longest time span of acknowledged writes that a failover would lose now (RPO); `None` if

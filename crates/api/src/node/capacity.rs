@@ -20,12 +20,12 @@ report_part! {
         /// The log entries that it has applied.
         #[serde(with = "As::<Decimal>")]
         pub applied_index: u64,
-        /// The resident memory of its process.
+        /// The resident memory of the process.
         /// `None` if unknown.
         #[shown(Bytes, gauge = "process_resident_memory_bytes")]
         #[serde(with = "As::<Option<Decimal>>")]
         pub memory_bytes: Option<u64>,
-        /// The memory that it may use.
+        /// The memory limit of this node.
         /// `None` if unknown.
         #[shown(Bytes, gauge = "mainstay_memory_limit_bytes")]
         #[serde(with = "As::<Option<Decimal>>")]
@@ -45,7 +45,7 @@ report_part! {
         /// The open client connections.
         #[shown(Count, gauge = "mainstay_http_connections")]
         pub connections: u64,
-        /// The client connections that it accepts.
+        /// The most client connections that this node accepts.
         #[shown(Count, gauge = "mainstay_http_connections_max")]
         pub connections_max: u64,
     }

@@ -38,7 +38,7 @@ report_part! {
         #[shown(Count, column = "Delayed", counter = "mainstay_admission_delayed")]
         #[serde(with = "As::<Decimal>")]
         pub delayed: u64,
-        /// The requests that a limit would have acted on, had it been enforced.
+        /// Requests that exceeded a limit which is only observed, and were served anyway.
         #[shown(Count, column = "Observed", counter = "mainstay_admission_observed")]
         #[serde(with = "As::<Decimal>")]
         pub observed: u64,

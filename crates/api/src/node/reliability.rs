@@ -58,7 +58,7 @@ report_part! {
     pub struct Uptime {
         /// The period, such as `24h`.
         pub window: String,
-        /// The share of the health checks that passed.
+        /// The share of this node's periodic health checks that passed.
         /// `None` without checks in that period.
         #[shown(Percent, gauge = "mainstay_uptime_ratio")]
         pub percent: Option<f64>,
@@ -87,10 +87,10 @@ report_part! {
     pub struct ErrorBudget {
         /// `availability` counts failed requests, `latency` those over their latency budget.
         pub name: String,
-        /// The share of requests that should be good.
+        /// The share of requests that should succeed or be fast enough, by error budget.
         #[shown(Percent, gauge = "mainstay_error_budget_objective_ratio")]
         pub objective_percent: f64,
-        /// The share of the budget of 30 days that is left; negative if it is overspent.
+        /// The share of an error budget that is left; negative if it is overspent.
         #[shown(Percent, gauge = "mainstay_error_budget_remaining_ratio")]
         pub remaining_percent: f64,
         /// How fast the budget is being spent.
@@ -107,7 +107,7 @@ report_part! {
     pub struct BurnRate {
         /// The period, such as `5m`.
         pub window: String,
-        /// How fast the budget is spent; at 1 it lasts exactly 30 days.
+        /// How fast an error budget is spent; at 1 it lasts exactly 30 days.
         #[shown(Plain, gauge = "mainstay_error_budget_burn_rate")]
         pub rate: f64,
     }
@@ -121,7 +121,7 @@ report_part! {
         /// The kind of requests: `write`.
         #[shown(Plain, column = "Latency")]
         pub name: String,
-        /// The time that a request may take.
+        /// The time that a write should take at most.
         #[shown(Milliseconds, column = "Budget", gauge = "mainstay_latency_budget_seconds")]
         pub budget_ms: u64,
         /// The number of requests in the sample.
@@ -148,10 +148,10 @@ report_part! {
         pub name: String,
         /// The median.
         pub p50_ms: f64,
-        /// The 99th percentile of a stage, over 5 to 10 minutes.
+        /// The 99th percentile of the time that writes spend in a stage, over 5 to 10 minutes.
         #[shown(Milliseconds, gauge = "mainstay_latency_stage_p99_seconds")]
         pub p99_ms: f64,
-        /// The samples that exceeded their budget and spent the longest in this stage.
+        /// The number of slow writes, by the stage in which they spent the most time.
         #[shown(Count, gauge = "mainstay_latency_stage_over_budget")]
         pub over_budget: u64,
     }
@@ -172,7 +172,7 @@ report_part! {
         pub state: String,
         /// For how long it has been rejecting calls; `None` if it lets them through.
         pub open_for_ms: Option<u64>,
-        /// How often the circuit breaker has opened.
+        /// How often calls to a dependency, such as the archive or a webhook, were suspended.
         #[shown(Count, counter = "mainstay_circuit_breaker_opened")]
         #[serde(with = "As::<Decimal>")]
         pub opened: u64,
@@ -187,11 +187,11 @@ report_part! {
         /// The calls that were not made, because the breaker was open or the bulkhead full.
         #[serde(with = "As::<Decimal>")]
         pub rejected: u64,
-        /// The notifications or spans that were given up.
+        /// Alerts or trace spans that could not be delivered.
         #[shown(Count, column = "Dropped", counter = "mainstay_dependency_dropped")]
         #[serde(with = "As::<Decimal>")]
         pub dropped: u64,
-        /// The calls that are running.
+        /// Running calls to the archive, a webhook or the trace collector.
         #[shown(Count, gauge = "mainstay_dependency_calls_running")]
         pub running: u32,
         /// The calls that may run at once.

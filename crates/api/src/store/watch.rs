@@ -145,7 +145,7 @@ pub struct StartCompacted {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Cancelled {
-    /// Why, in one of the words that `docs/reference/http-api.md` explains.
+    /// Why, in one of the words that `docs/programs/http.md` explains.
     pub reason: String,
     /// The revision at which a new watch continues.
     #[serde(with = "As::<Decimal>")]

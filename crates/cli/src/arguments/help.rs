@@ -2,45 +2,26 @@
 
 use clap::Command;
 
-/// The headings of the main help, with their commands in order.
-pub(super) const GROUPS: [(&str, &[&str]); 7] = [
-    ("Node commands", &["dev", "serve", "etcd", "check-etcd", "revert-etcd", "config"]),
-    ("Key commands", &["get", "put", "del", "txn", "watch", "explain", "compact"]),
-    ("Coordination commands", &["lease", "lock", "elect"]),
+/// The headings of the main help, with their commands in order. The everyday ones come first.
+pub(super) const GROUPS: [(&str, &[&str]); 6] = [
     (
-        "Cluster commands",
-        &[
-            "status",
-            "top",
-            "doctor",
-            "health",
-            "canary",
-            "scrub",
-            "member",
-            "leader",
-            "read-only",
-            "settings",
-            "detector",
-            "repairs",
-            "reliability",
-            "protection",
-        ],
+        "Everyday commands",
+        &["dev", "status", "get", "put", "del", "watch", "txn", "lease", "lock", "elect"],
+    ),
+    ("Setup commands", &["config", "serve", "member", "settings", "user", "role", "auth", "tls"]),
+    (
+        "Diagnosis commands",
+        &["doctor", "top", "explain", "health", "refusals", "detector", "repairs", "reliability"],
     ),
     (
-        "Backup and recovery commands",
-        &[
-            "backup",
-            "snapshot",
-            "restore",
-            "restore-keys",
-            "recover",
-            "lost-writes",
-            "dr",
-            "import-etcd",
-        ],
+        "Recovery commands",
+        &["backup", "restore-keys", "restore", "recover", "dr", "snapshot", "lost-writes"],
     ),
-    ("Security commands", &["auth", "user", "role", "tls", "refusals"]),
-    ("Other commands", &["bench", "completion"]),
+    ("Migration commands", &["check-etcd", "etcd", "import-etcd", "revert-etcd"]),
+    (
+        "Less common commands",
+        &["compact", "leader", "read-only", "protection", "scrub", "canary", "bench", "completion"],
+    ),
 ];
 
 /// What follows `mainstay` in each example. A command shows those that begin with its name.

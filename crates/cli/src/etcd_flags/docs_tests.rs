@@ -1,27 +1,27 @@
-//! Generates the table in `docs/reference/etcd-flags.md`.
+//! Generates the list of refused flags in `docs/reference/etcd.md`.
 
 use std::{env, fs};
 
-use super::{help::decision, table::TABLE};
+use super::{
+    help::decision,
+    table::{Decision, TABLE},
+};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/etcd-flags.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/etcd.md");
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p mainstay-cli --lib";
 
 #[test]
 fn the_page_of_flags_is_generated_from_the_table() {
     let page = fs::read_to_string(PAGE).expect("reads");
     let (before, _old) = page.split_once("<!-- Generated").expect("has the marker");
-    let mut generated = format!(
-        "{before}<!-- Generated from the table in the code by `{UPDATE}`. -->\n\n\
-         | flags | are | to, or because |\n|---|---|---|\n"
-    );
-    for row in TABLE {
+    let mut generated = format!("{before}<!-- Generated from here on by `{UPDATE}`. -->\n\n");
+    for row in TABLE.iter().filter(|row| matches!(row.decision, Decision::Refused(_))) {
         let flags: Vec<_> = row.flags.iter().map(|(name, _kind)| format!("`{name}`")).collect();
-        generated += &format!("| {} | {} | {} |\n", flags.join(", "), decision(row), row.text);
+        generated += &format!("- {} ({}): {}.\n", flags.join(", "), decision(row), row.text);
     }
     if env::var_os("UPDATE_DOCS").is_some() {
         fs::write(PAGE, generated).expect("writes");
     } else {
-        assert!(page == generated, "docs/reference/etcd-flags.md is out of date; run {UPDATE}");
+        assert!(page == generated, "docs/reference/etcd.md is out of date; run {UPDATE}");
     }
 }

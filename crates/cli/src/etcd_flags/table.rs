@@ -1,5 +1,5 @@
 //! The one table that decides for every flag of etcd 3.4 to 3.7 whether it is mapped, ignored or
-//! refused. The help and `docs/reference/etcd-flags.md` are generated from it.
+//! refused. The help and the list in `docs/reference/etcd.md` are generated from it.
 
 use super::value::Kind::{self, Bool, Duration, Number, Retired, Text};
 

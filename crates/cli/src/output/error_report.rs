@@ -127,7 +127,7 @@ fn advice(error: &CallError) -> Option<String> {
     let text = match &error.failure {
         Failure::Unreachable { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
             "--cacert names the authority to trust, --cert and --key your own certificate; \
-             docs/guides/security.md has each of these errors"
+             see docs/operate/security.md#tls"
         }
         Failure::Unreachable { .. } => {
             "start a cluster with `mainstay dev`, or name its nodes with --endpoints"

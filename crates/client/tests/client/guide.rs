@@ -1,4 +1,4 @@
-//! The Rust of `docs/guides/client.md` compiles. It is not run; the black-box tests run the examples.
+//! The Rust of `docs/programs/clients.md` compiles. It is not run; the black-box tests run the examples.
 
 use std::{assert_matches, error::Error, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use mainstay_client::{
 use mainstay_tls::{Files, Protocol, TlsNet};
 use mainstay_world::RealNet;
 
-const GUIDE: &str = include_str!("../../../../docs/guides/client.md");
+const GUIDE: &str = include_str!("../../../../docs/programs/clients.md");
 
 #[expect(dead_code, reason = "it is compiled, not run")]
 async fn first_write() -> Result<(), Box<dyn Error>> {

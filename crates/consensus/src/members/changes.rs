@@ -632,7 +632,7 @@ impl MembershipChanger {
 
 /// The joint configuration of the old and the new voters, if `change` replaces the voters. openraft
 /// would skip the joint step when only one voter changes. Building it here ensures that every
-/// change of voters is also committed by a quorum of the old voters (ADR 1).
+/// change of voters is also committed by a quorum of the old voters.
 fn joint_configuration(
     membership: &StoredMembership,
     change: &ChangeMembers<u64, MemberRecord>,

@@ -132,8 +132,8 @@ fn advice_for_silent_voter(
         }
         (None, Ok(_)) => wait(format!(
             "{silent}, and stays a member because removing it would not help; start it again, \
-             repair the network to it, or start a new node in its place: mainstay serve --name \
-             {name} --join URL"
+             repair the network to it, or replace it: start {name} with an empty data directory, \
+             and with the option join"
         )),
         (None, Err(refusal)) => wait(format!("{silent}; {refusal}")),
     };

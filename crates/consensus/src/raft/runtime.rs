@@ -6,7 +6,7 @@
 //!
 //! openraft's times are fixed when it starts, and are the floors. It computes each deadline by
 //! adding one of them to a [`RaftInstant`], and here that sum is stretched by the factor by which
-//! the lease in force exceeds its floor. So the lease follows the network without a restart (ADR 6).
+//! the lease in force exceeds its floor. So the lease follows the network without a restart.
 
 use std::{
     future::Future,

@@ -46,7 +46,7 @@ pub(crate) async fn page(
         @if !auth.is_enabled() {
             (note(Severity::Notice, html! {
                 strong { "Authentication is off. " } "Whoever reaches a node may do everything. "
-                a href="securing.md" { "How to turn it on" }
+                a href="operate.security.md#users-and-roles" { "How to turn it on" }
             }))
         }
         (card("users", "Users", user_count, match users.is_empty() {

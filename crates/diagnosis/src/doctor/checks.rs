@@ -18,7 +18,7 @@ use crate::{
 };
 
 const FULL_DISK: &str = "runbook/full-disk.md";
-const ROLLING_UPGRADE: &str = "runbook/rolling-upgrade.md";
+const ROLLING_UPGRADE: &str = "operate/members.md#restarts-and-upgrades";
 const SLOW_DISK: &str = "runbook/slow-disk.md";
 
 /// The subject of a check of a whole cluster: its label if there are several, or else nothing.
@@ -226,7 +226,7 @@ fn link(observed: &Observation, peer: &PeerReport, site: &Site) -> Option<Condit
         let advice = "unless the machines are too busy, bring the nodes closer to each other";
         let severity = thresholds::ROUND_TRIP_MS.judge(peer.round_trip_ms);
         let result = DoctorCheck::Link.result(severity, found);
-        return Some(result.advise(advice, "", "runbook/tuning.md"));
+        return Some(result.advise(advice, "", SLOW_DISK));
     }
     let is_up =
         |id| site.member(id).is_some_and(|it| it.state == MemberState::Up && !it.has_just_started);
@@ -260,14 +260,18 @@ fn certificates(node: &NodeReport) -> impl Iterator<Item = Condition> {
     node.certificates.iter().map(|certificate| {
         let what = format!("the certificate for {}s", certificate.listener);
         let result = expiry(&what, certificate, node.wall_clock_ms);
-        result.advise("replace it in its file, which needs no restart", "", "guides/security.md")
+        result.advise(
+            "replace it in its file, which needs no restart",
+            "",
+            "runbook/certificates.md",
+        )
     })
 }
 
 /// The result for the certificate with which the caller logs in.
 pub(super) fn own_certificate(certificate: &CertificateReport, now_ms: u64) -> Condition {
     let result = expiry("your own certificate", certificate, now_ms);
-    result.advise("have it issued again, because it is your login", "", "guides/security.md")
+    result.advise("have it issued again, because it is your login", "", "runbook/certificates.md")
 }
 
 fn expiry(what: &str, certificate: &CertificateReport, now_ms: u64) -> Condition {
@@ -296,7 +300,7 @@ fn archive(backup: &Backup) -> Option<Condition> {
     } else if backup.gaps > 0 {
         let found = format!("{place} has gaps from outages or lost objects: {}", backup.gaps);
         let result = DoctorCheck::Archive.result(Severity::Warning, found);
-        result.advise("see the log of the node", "", "guides/backup.md")
+        result.advise("see the log of the node", "", "operate/archive.md")
     } else if backup.newest.is_none() && !backup.earlier.is_empty() {
         let found = format!("{place} can be restored only up to the last change of roles so far");
         unreachable(Severity::Notice, found)
@@ -312,7 +316,7 @@ fn archive(backup: &Backup) -> Option<Condition> {
     })
 }
 
-const ENCRYPTED_BACKUPS: &str = "guides/encrypted-backups.md";
+const ENCRYPTION: &str = "operate/archive.md#encryption";
 
 /// The name by which a node reports the entry of its key file that stands for no encryption.
 const CLEAR_ENTRY: &str = "clear";
@@ -334,17 +338,15 @@ fn encryption<'a>(nodes: impl Iterator<Item = (String, &'a Backup)>) -> Option<C
                 format!("its key file lacks the entry {written}, with which {writer} writes");
             let advice = "give every node the same archive_key_file and restart it";
             let result = DoctorCheck::Encryption.result(Severity::Critical, found).about(reader);
-            return Some(result.advise(advice, "", ENCRYPTED_BACKUPS));
+            return Some(result.advise(advice, "", ENCRYPTION));
         }
     }
     if nodes.iter().any(|(_name, entries)| entries[0] == CLEAR_ENTRY) {
         let found = "the archive holds values and password hashes in the clear";
         let advice = "make a key with mainstay backup key new FILE, and set archive_key_file";
-        return Some(DoctorCheck::Encryption.result(Severity::Warning, found).advise(
-            advice,
-            "",
-            ENCRYPTED_BACKUPS,
-        ));
+        return Some(
+            DoctorCheck::Encryption.result(Severity::Warning, found).advise(advice, "", ENCRYPTION),
+        );
     }
     let mut found = format!("new objects of the archive are encrypted with the key {key}");
     if nodes.iter().any(|(_name, entries)| entries[0] != key) {

@@ -145,7 +145,7 @@ fn history(deployment: &Deployment, site: &Site) -> Option<Finding> {
     let mut facts = site.members.iter().flat_map(|member| &member.facts);
     let found = facts.find(|fact| FactKind::HistoryGrows.is(fact))?.detail.clone();
     let remedy = "set auto_compaction_retention, such as 1h, unless a client compacts regularly; \
-                  docs/reference/configuration.md";
+                  docs/start/data.md#history-grows-until-you-compact-it";
     Some(Finding::warn("history", or_dash(&checks::subject(deployment, site)), found, remedy))
 }
 
@@ -174,7 +174,7 @@ fn quorum(site: &Site, subject: &str) -> Finding {
     } else if tolerated > 0 {
         Finding::ok("quorum", subject, found)
     } else {
-        let remedy = "tolerating a failure takes three voters that are healthy and reach each other; docs/guides/membership.md";
+        let remedy = "tolerating a failure takes three voters that are healthy and reach each other; docs/operate/members.md";
         Finding::warn("quorum", subject, found, remedy)
     }
 }
@@ -213,7 +213,7 @@ fn of_site(deployment: &Deployment, site: &Site, diagnosis: &Diagnosis) -> Vec<F
         findings.push(match &member.read_only {
             Some(_reason) if site.read_only.is_none() => {
                 let found = "refuses writes that the leader takes".to_owned();
-                let remedy = "`mainstay health` has its reason; docs/guides/read-only.md";
+                let remedy = "`mainstay health` has its reason; docs/runbook/README.md#why-writes-are-rejected";
                 Finding::warn("serving", &member.name, found, remedy)
             }
             _ => Finding::ok("serving", &member.name, found.to_owned()),

@@ -15,7 +15,7 @@ use crate::{
 };
 
 const LOST_NODE: &str = "runbook/lost-node.md";
-const WIPED_NODE: &str = "runbook/wiped-node.md";
+const LOST_DATA: &str = "runbook/lost-node.md#the-data-is-lost";
 
 pub(super) fn conditions(deployment: &Deployment, site: &Site) -> Vec<Condition> {
     let (mut conditions, mut too_slow) = (Vec::new(), super::warnings::beyond_ceilings(site));
@@ -92,7 +92,7 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
                 .advise(
                     "Start the node at that address, or remove the reservation by its id.",
                     "",
-                    "guides/membership.md",
+                    "operate/members.md",
                 )
         }
         MemberState::Unreachable => {
@@ -136,7 +136,7 @@ fn of_member(deployment: &Deployment, site: &Site, member: &Member) -> Option<Co
                 .advise(
                     "Autopilot gives it a vote once it keeps up. Without autopilot, promote it.",
                     &format!("mainstay member promote {}", member.id),
-                    "guides/membership.md",
+                    "operate/members.md",
                 ),
         },
     };
@@ -205,7 +205,7 @@ fn down(deployment: &Deployment, site: &Site, member: &Member) -> Condition {
             .advise(
                 "Let the new node replace the old member.",
                 &format!("mainstay member add {}", member.peer_address),
-                WIPED_NODE,
+                LOST_DATA,
             );
     }
     let responding: Vec<&Member> = site.members.iter().filter(|it| it.responded).collect();
@@ -238,7 +238,7 @@ fn replacing(site: &Site, old: &Member, new: &Member) -> Condition {
             "Autopilot finishes the replacement once the new node keeps up. Without autopilot, \
              promote the new node.",
             &format!("mainstay member promote {}", new.id),
-            WIPED_NODE,
+            LOST_DATA,
         )
 }
 
@@ -268,7 +268,7 @@ fn storage_failed(member: &Member) -> Option<Condition> {
             .advise(
                 "Read the cause in its log and restart it. If it fails again, replace its disk.",
                 "",
-                WIPED_NODE,
+                LOST_DATA,
             )
     })
 }
@@ -291,7 +291,7 @@ fn read_only(site: &Site) -> Option<Condition> {
                 .advise(
                     "When the maintenance is over, allow writes again.",
                     "mainstay read-only off",
-                    "guides/read-only.md",
+                    "operate/members.md#read-only-mode",
                 )
         }
         ReadOnly::Import => planned("Read-only as planned: an import is filling the cluster")
@@ -300,7 +300,7 @@ fn read_only(site: &Site) -> Option<Condition> {
                 "If the import was interrupted, repeat mainstay import-etcd, or end it with \
                  --abandon.",
                 "",
-                "guides/migration.md",
+                "operate/etcd.md#importing-into-a-new-cluster",
             ),
         ReadOnly::Quota => full("The store is at its quota", "raise quota_bytes"),
         ReadOnly::DiskReserve => full("Too many disks are nearly full", "make room on the disks"),
@@ -309,7 +309,7 @@ fn read_only(site: &Site) -> Option<Condition> {
             Condition::new(State::ReadOnly, Severity::Critical, headline).advise(
                 "Repeat the command with the version of mainstay that the nodes run.",
                 "",
-                "guides/read-only.md",
+                "runbook/README.md#why-writes-are-rejected",
             )
         }
         // The role of a site is judged with the other site.

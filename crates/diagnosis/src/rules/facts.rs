@@ -97,7 +97,7 @@ pub(super) fn not_checked(deployment: &Deployment) -> Option<Condition> {
                 "Name every member as an endpoint, or give it advertise_client_urls that this \
                  machine can reach.",
                 "",
-                "reference/configuration.md",
+                "reference/options.md",
             )
     })
 }

@@ -46,7 +46,7 @@ pub(super) fn conditions(site: &Site) -> Option<Condition> {
         .with_all(all().map(|(name, difference)| sentence(name, difference)))
         .with_all(effect.map(str::to_owned));
     let advice = format!("Start {who} with the values in force. {}", first.remedy);
-    Some(condition.advise(advice, "", "reference/configuration.md"))
+    Some(condition.advise(advice, "", "reference/options.md"))
 }
 
 fn sentence(

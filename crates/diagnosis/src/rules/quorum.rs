@@ -107,7 +107,7 @@ fn cause(deployment: &Deployment, site: &Site, too_slow: &mut Vec<Condition>) ->
                 "An election takes a second, or a few on slow links or disks. If this lasts, repair the network between the \
                  peer addresses.",
                 "mainstay detector",
-                "runbook/tuning.md",
+                "runbook/slow-disk.md",
             );
     }
     let evidence = format!(

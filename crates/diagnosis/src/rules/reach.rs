@@ -117,7 +117,11 @@ fn not_checked(deployment: &Deployment, asked: &[&Unanswered]) -> Condition {
     .with_all(rejected.first().map(|it| format!("{} says: {}.", it.endpoint, it.error)))
     .with_all(silence(&silent))
     .with_all(last_report(site))
-    .advise("Ask again with a user or a certificate that it accepts.", "", "guides/users.md")
+    .advise(
+        "Ask again with a user or a certificate that it accepts.",
+        "",
+        "operate/security.md#users-and-roles",
+    )
 }
 
 /// The other site has not responded, and is not known to be lost.

@@ -125,7 +125,7 @@ fn disputed(site: &Site) -> Option<Condition> {
             .advise(
                 "Bring missing voters back. If that does not end it, restart one voter after the \
                  other, which loads its store from its disk again. If a voter has lost its data and \
-                 cannot start, nothing can confirm the data of the others: restore a backup, or \
+                 cannot start, nothing can confirm the data of the others: restore the cluster, or \
                  restart them once more to go on with their data, which may be wrong.",
                 "",
                 DAMAGED_DATA,

@@ -96,15 +96,15 @@ impl<'a> SiteRules<'a> {
             }
             SiteRole::Closed if has_writer => changing(Severity::Notice, "is becoming the standby")
                 .with("It cannot take over until it is done.")
-                .advise(wait, SITE_STATUS, "guides/sites.md"),
+                .advise(wait, SITE_STATUS, "operate/second-site.md"),
             SiteRole::Closed => changing(Severity::Critical, "is handing over to the standby")
                 .with("It takes no writes; the other site does as soon as it has taken over.")
-                .advise(wait, SITE_STATUS, "guides/sites.md"),
+                .advise(wait, SITE_STATUS, "operate/second-site.md"),
             SiteRole::Filling => {
                 self.take_kind(FactKind::NoStandby);
                 changing(Severity::Notice, "is loading the primary's data to become the standby")
                     .with("It cannot take over until it is done.")
-                    .advise(wait, SITE_STATUS, "guides/sites.md")
+                    .advise(wait, SITE_STATUS, "operate/second-site.md")
             }
             // A site that is closed for want of its archive has a condition for that.
             SiteRole::Standby if site.status.is_none() && !lacks_archive(site) => {
@@ -112,7 +112,7 @@ impl<'a> SiteRules<'a> {
                 Condition::new(State::SiteAlarm, Severity::Warning, headline).advise(
                     "Ask it for its role.",
                     SITE_STATUS,
-                    "guides/sites.md",
+                    "operate/second-site.md",
                 )
             }
             SiteRole::Primary
@@ -220,27 +220,30 @@ impl<'a> SiteRules<'a> {
         let site = closed.or(alarms.first().map(|(site, _alarm)| *site))?;
         let label = capitalised(&site.label());
         let (headline, page) = if has(FactKind::SeparateArchives) {
-            ("The sites use different archives".to_owned(), "runbook/sites-without-archive.md")
+            ("The sites use different archives".to_owned(), "runbook/archive-unreachable.md")
         } else if closed.is_some() {
-            (format!("{label} cannot prove that it is the primary"), "guides/sites.md")
+            (format!("{label} cannot prove that it is the primary"), "runbook/lost-witness.md")
         } else if has(FactKind::UnarchivedWrites) || has(FactKind::PrimaryYields) {
-            ("The primary cannot use the archive".to_owned(), "runbook/sites-without-archive.md")
+            ("The primary cannot use the archive".to_owned(), "runbook/archive-unreachable.md")
         } else if has(FactKind::PrimaryUnreported) {
             (
                 "The witness knows nothing current of the primary".to_owned(),
                 "runbook/lost-witness.md",
             )
         } else if has(FactKind::StandbyBehind) {
-            ("The standby falls behind".to_owned(), "guides/sites.md")
+            ("The standby falls behind".to_owned(), "operate/second-site.md")
         } else if has(FactKind::Unprotected) {
             (
                 "A protection that the options ask for is not in force".to_owned(),
-                "reference/sites.md",
+                "operate/second-site.md#the-stored-rules",
             )
         } else if has(FactKind::WitnessGrows) {
-            ("The history of the witness is not compacted".to_owned(), "guides/sites.md")
+            (
+                "The history of the witness is not compacted".to_owned(),
+                "operate/second-site.md#configuring-by-hand",
+            )
         } else {
-            (format!("{label} raises an alarm"), "guides/sites.md")
+            (format!("{label} raises an alarm"), "operate/second-site.md")
         };
         let severity = if closed.is_some() { Severity::Critical } else { Severity::Warning };
         let condition = Condition::new(State::SiteAlarm, severity, headline).at(site);

@@ -292,7 +292,7 @@ fn only_a_node_with_a_new_directory_is_sent_to_the_page_for_wiped_nodes() {
     let mut views = without(cluster(1), &[3]);
     views.push(outsider(3, "its directory is new"));
     let found = only(&model(&views, &[]), Severity::Warning, "n3 has lost its data");
-    assert_says(&found, &["mainstay member add n3:2380", "wiped-node.md"]);
+    assert_says(&found, &["mainstay member add n3:2380", "#the-data-is-lost"]);
 }
 
 #[test]
@@ -337,7 +337,7 @@ fn a_node_that_responds_during_an_election_is_not_called_cut_off() {
 fn planned_read_only_mode_is_a_notice_and_a_full_store_is_critical() {
     let headline = "Read-only as planned: an operator made the cluster read-only";
     let found = only(&model(&refusing(cluster(1), "operator"), &[]), Severity::Notice, headline);
-    assert_says(&found, &["mainstay read-only off", "read-only.md"]);
+    assert_says(&found, &["mainstay read-only off", "#read-only-mode"]);
     let full = model(&refusing(cluster(1), "quota"), &[]);
     let checks = [failed(DoctorCheck::Quota, "n1", Severity::Critical)];
     let found = only_with(&full, &checks, Severity::Critical, "The store is at its quota");
@@ -352,7 +352,7 @@ fn the_replacement_is_the_learner_whichever_id_is_lower() {
             changed(without(cluster(1), &[3]), |view| view.cluster.members.push(learner.clone()));
         let found = only(&model(&views, &[]), Severity::Warning, "n3 is being replaced");
         let (joined, promote) = (format!("The new node {new} "), format!("member promote {new}`"));
-        assert_says(&found, &[&joined, "The old node 3 ", &promote, "wiped-node.md"]);
+        assert_says(&found, &[&joined, "The old node 3 ", &promote, "#the-data-is-lost"]);
     }
 }
 

@@ -15,7 +15,8 @@ const WARNING_MS: u64 = 24 * 60 * 60 * 1_000;
 const CRITICAL_MS: u64 = 60 * 60 * 1_000;
 
 const FULL_DISK: &str = "runbook/full-disk.md";
-const OPERATIONS: &str = "guides/operations.md";
+const PREFERRED_ZONE: &str = "operate/members.md#a-preferred-zone";
+const SLOW_DISK: &str = "runbook/slow-disk.md";
 
 pub(super) fn conditions(site: &Site) -> Vec<Condition> {
     let mut conditions = Vec::new();
@@ -58,7 +59,7 @@ fn slow(site: &Site, voter: &Member, found: &SlowVoter) -> Condition {
              of the other voters take {peers_ms:.1} ms."
         ))
         .with(effect)
-        .advise(advice, "", "runbook/slow-disk.md")
+        .advise(advice, "", SLOW_DISK)
 }
 
 /// A condition for each forecast; all members share the quota, so its nearest one counts.
@@ -99,7 +100,7 @@ fn running_out(site: &Site, name: &str, forecast: &Forecast) -> Option<Condition
             format!("the memory of {name}"),
             "Then the node refuses scans, and later other requests.",
             "give the node more memory",
-            "guides/sharing.md",
+            FULL_DISK,
         ),
         _ => return None,
     };
@@ -136,7 +137,7 @@ fn preferred_zone(site: &Site) -> Option<Condition> {
         return Some(
             Condition::new(State::PreferredZone, Severity::Warning, headline)
                 .with(format!("{}.", list(zones.iter().map(String::as_str))))
-                .advise(advice, "", OPERATIONS),
+                .advise(advice, "", PREFERRED_ZONE),
         );
     }
     let differing = site.warnings.iter().filter(|(_id, it)| !it.other_preference.is_empty());
@@ -153,11 +154,9 @@ fn preferred_zone(site: &Site) -> Option<Condition> {
         Condition::new(State::PreferredZone, Severity::Notice, "The preferred zones differ")
             .with(evidence)
             .with("Leadership moves only between voters that prefer the same zone.")
-            .advise("Give every node the same preferred_zone.", "", OPERATIONS),
+            .advise("Give every node the same preferred_zone.", "", PREFERRED_ZONE),
     )
 }
-
-const TUNING: &str = "runbook/tuning.md";
 
 /// A condition for each such link and disk.
 pub(super) fn beyond_ceilings(site: &Site) -> Vec<Condition> {
@@ -184,7 +183,7 @@ fn link_beyond_ceiling(site: &Site, one: &Member, other: &Member) -> Option<Cond
         one.peer_address, other.peer_address
     );
     let condition = Condition::new(State::SlowLinks, Severity::Warning, headline).about(from);
-    Some(condition.with(beyond(ms_max)).advise(advice, "mainstay detector", TUNING))
+    Some(condition.with(beyond(ms_max)).advise(advice, "mainstay detector", SLOW_DISK))
 }
 
 fn disk_beyond_ceiling(site: &Site, member: &Member) -> Option<Condition> {
@@ -194,7 +193,7 @@ fn disk_beyond_ceiling(site: &Site, member: &Member) -> Option<Condition> {
     let advice = "Look for other programs that write to that disk, or replace it.";
     let condition =
         Condition::new(State::SlowDisk, Severity::Warning, headline).about(&member.name);
-    Some(condition.with(beyond(times.sync_ms_max)).advise(advice, "", "runbook/slow-disk.md"))
+    Some(condition.with(beyond(times.sync_ms_max)).advise(advice, "", SLOW_DISK))
 }
 
 fn beyond(ms_max: f64) -> String {

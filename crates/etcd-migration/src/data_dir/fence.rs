@@ -1,4 +1,5 @@
-//! Keeps etcd from starting in a directory whose data has moved on; ADR 38 has the reasons.
+//! Keeps etcd from starting in a directory whose data has moved on. The reasons are in
+//! `docs/internals/decisions.md#etcd-is-fenced-off-from-a-converted-directory`.
 //!
 //! The fence is a file in the place of the directory `member/snap`, which is kept as
 //! `member/snap.fenced`. etcd then finds no database and cannot create one, wherever its log is.
@@ -10,6 +11,10 @@
 //! A rename cannot replace a directory by a file, and without either etcd would rebuild its old data
 //! from the log. So every change happens behind a guard: the file `proxy`, with which etcd refuses
 //! a directory that has `member`. No file of etcd is changed or deleted.
+//!
+//! Changing the database so that etcd rejects it would alter the only copy of the old data, and a job
+//! that copies it would still succeed. An atomic exchange (`RENAME_EXCHANGE`) would need no guard, but
+//! not every file system has it. A program that embeds etcd ignores the guard, and only the fence stops it.
 
 #[cfg(test)]
 pub(super) mod tests;

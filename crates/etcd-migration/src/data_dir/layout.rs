@@ -1,4 +1,4 @@
-//! Where in a data directory the files of the node are; ADR 38 has the reasons.
+//! Where in a data directory the files of the node are.
 //!
 //! etcd keeps everything in `member`, and its operators copy, restore and remove just that. So a node
 //! in etcd's place keeps everything in `member/mainstay`. Any other node uses the data directory

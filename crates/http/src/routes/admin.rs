@@ -31,11 +31,21 @@ use crate::{
 pub(super) fn status_routes() -> ApiRouter {
     let cluster =
         get(plain(parts::cluster), "cluster", "Describes the cluster as this node sees it");
-    let detector =
-        get(newest(parts::detector), "failureDetector", "Reports on peers and the last elections");
-    let report =
-        get(plain(parts::reliability), "reliability", "Reports alerts, budgets and breakers");
-    let whole = get(plain(parts::whole), "report", "Reports all that this node knows about itself");
+    let detector = get(
+        newest(parts::detector),
+        "failureDetector",
+        "Reports which peers respond, and lists the recent elections",
+    );
+    let report = get(
+        plain(parts::reliability),
+        "reliability",
+        "Reports this node's alerts, uptime, error budgets and failed calls to other systems",
+    );
+    let whole = get(
+        plain(parts::whole),
+        "report",
+        "Reports this node's complete state, including the problems that it has found",
+    );
     ApiRouter::default()
         .route("/v1/node/report", [whole])
         .route("/v1/cluster", [cluster])
@@ -45,24 +55,44 @@ pub(super) fn status_routes() -> ApiRouter {
 
 /// All others.
 pub(super) fn routes() -> ApiRouter {
-    let key_use = get(key_use::get, "keyUse", "Reports who changed keys, and who watches one here");
+    let key_use = get(
+        key_use::get,
+        "keyUse",
+        "Reports who changed a key or a prefix, and who watches the key at this node",
+    );
     let refusals = get(node::refusals, "listRefusals", "Lists the requests that this node refused");
     let node =
         get(plain(parts::node), "node", "Reports on the disk, store and connections of this node");
-    let capacity =
-        get(plain(parts::capacity), "capacity", "Reports what this node uses of its resources");
-    let repairs =
-        get(newest(parts::repairs), "listRepairs", "Lists what this node did about its damage");
-    let warnings =
-        get(plain(parts::warnings), "warnings", "Reports slow voters, and what runs out");
+    let capacity = get(
+        plain(parts::capacity),
+        "capacity",
+        "Reports how close this node is to its limits of memory, disk space and connections",
+    );
+    let repairs = get(
+        newest(parts::repairs),
+        "listRepairs",
+        "Lists this node's automatic repairs of damaged data",
+    );
+    let warnings = get(
+        plain(parts::warnings),
+        "warnings",
+        "Reports slow voters, and resources that will run out",
+    );
     let doctor =
         get(plain(verdict::doctor), "doctor", "Diagnoses the cluster, and recommends actions");
-    let integrity =
-        get(plain(parts::integrity), "integrity", "Reports what this node has verified");
+    let integrity = get(
+        plain(parts::integrity),
+        "integrity",
+        "Reports when this node last checked its data for corruption, and the result",
+    );
     let scrub = post(plain(checks::scrub), "scrub", "Verifies the memory and files of this node");
-    let usage = get(usage::get, "usage", "Reports space by prefix, and load by client")
-        .priority(Priority::Scan)
-        .with_text(OF_KEYS);
+    let usage = get(
+        usage::get,
+        "usage",
+        "Reports the space that each prefix takes, and the load of each client",
+    )
+    .priority(Priority::Scan)
+    .with_text(OF_KEYS);
     let node_usage = get(
         plain(mainstay_admin::usage::of_node),
         "nodeUsage",
@@ -70,17 +100,28 @@ pub(super) fn routes() -> ApiRouter {
     )
     .with_text(OF_KEYS);
     let protection = [
-        get(plain(protection::of_node), "protection", "Describes the limits of this node"),
+        get(
+            plain(protection::of_node),
+            "protection",
+            "Lists the rate limits and overload settings of this node",
+        ),
         put(
             node::change_protection,
             "changeProtection",
-            "Changes limits of this node until its restart",
+            "Changes rate limits and overload settings of this node until it restarts",
         )
         .honours(RetryAtNode),
     ];
-    let reset = post(node::reset_breaker, "resetBreaker", "Closes a circuit breaker of this node");
-    let status =
-        get(plain(verdict::status), "status", "Gives the verdict on the cluster, with advice");
+    let reset = post(
+        node::reset_breaker,
+        "resetBreaker",
+        "Resumes this node's suspended calls to the archive, a webhook or the trace collector",
+    );
+    let status = get(
+        plain(verdict::status),
+        "status",
+        "Reports whether the cluster is healthy, with advice if it is not",
+    );
     let list_jobs = get(jobs::list, "listJobs", "Lists the jobs of all members");
     let one_job = [
         get(jobs::get, "getJob", "Reports the progress or the result of a job").with_text(OF_KEYS),
@@ -111,11 +152,18 @@ pub(super) fn routes() -> ApiRouter {
 }
 
 fn snapshot_operations() -> [RouteOperation; 2] {
-    let take =
-        post(plain(store::take_snapshot), "takeNodeSnapshot", "Takes a snapshot of this node");
+    let take = post(
+        plain(store::take_snapshot),
+        "takeNodeSnapshot",
+        "Makes this node write a snapshot to its own disk",
+    );
     [
-        get(recovery::download_snapshot, "saveSnapshot", "Sends the whole state as one file")
-            .priority(Priority::Scan),
+        get(
+            recovery::download_snapshot,
+            "saveSnapshot",
+            "Downloads the whole store as a snapshot file",
+        )
+        .priority(Priority::Scan),
         take.honours(RetryAtNode),
     ]
 }
@@ -123,7 +171,7 @@ fn snapshot_operations() -> [RouteOperation; 2] {
 fn cluster_routes() -> ApiRouter {
     let settings = [
         get(settings::get, "getSettings", "Reads the replicated settings"),
-        put(settings::put, "changeSettings", "Changes some settings, and answers all")
+        put(settings::put, "changeSettings", "Changes some settings, and returns all of them")
             .honours(Repetition),
     ];
     let leader = [
@@ -137,12 +185,12 @@ fn cluster_routes() -> ApiRouter {
         get(
             plain(protection::of_cluster),
             "clusterProtection",
-            "Describes the limits of all members",
+            "Lists the rate limits and overload settings of all members",
         ),
         put(
             change_all,
             "changeClusterProtection",
-            "Stores limits, and changes them on all members",
+            "Changes rate limits and overload settings on all members, and stores them if there is a quorum",
         )
         .honours(RetryAtNode),
     ];
@@ -151,9 +199,16 @@ fn cluster_routes() -> ApiRouter {
         "listClusterDrills",
         "Lists the restore drills of all members",
     );
-    let scrub = job(jobs::scrub, "scrubCluster", "Starts a job that scrubs all members");
-    let autopilot =
-        get(newest(parts::autopilot), "getAutopilot", "Describes automatic membership changes");
+    let scrub = job(
+        jobs::scrub,
+        "scrubCluster",
+        "Starts a job that checks the memory and files of all members for corruption",
+    );
+    let autopilot = get(
+        newest(parts::autopilot),
+        "getAutopilot",
+        "Lists the members that the leader has promoted or removed automatically",
+    );
     let members = [
         get(plain(parts::members), "listMembers", "Lists the members as this node knows them"),
         post(cluster::add, "addMember", "Adds a node as a learner").or(&[404, 409]),
@@ -172,7 +227,7 @@ fn cluster_routes() -> ApiRouter {
             [put(
                 node::store_protection,
                 "storeProtection",
-                "Stores limits in the cluster, or fails",
+                "Stores rate limits and overload settings in the cluster, and fails without a quorum",
             )
             .honours(RetryAtNode)
             .or(&[409])],
@@ -187,10 +242,18 @@ fn cluster_routes() -> ApiRouter {
 
 fn backup_routes() -> ApiRouter {
     let base =
-        post(plain(backup::archive_base), "archiveBase", "Archives the present state as a base");
-    let bases = get(plain(backup::bases), "listBases", "Lists the base backups in the archive");
-    let lost = get(recovery::lost_writes, "listLostWrites", "Lists the writes that failovers lost");
-    let verify = job(jobs::verify, "verifyBackup", "Starts a job that verifies the whole archive");
+        post(plain(backup::archive_base), "archiveBase", "Writes a full copy to the archive");
+    let bases = get(plain(backup::bases), "listBases", "Lists the full copies in the archive");
+    let lost = get(
+        recovery::lost_writes,
+        "listLostWrites",
+        "Lists the writes that were lost in failovers between sites or in restores",
+    );
+    let verify = job(
+        jobs::verify,
+        "verifyBackup",
+        "Starts a job that verifies what this cluster has archived",
+    );
     let restore = job(
         jobs::restore_keys,
         "restoreKeysFromBackup",
@@ -232,12 +295,23 @@ fn site_routes() -> ApiRouter {
     let change_roles = |change: RoleChange, id, summary| {
         [site_command(recovery::change_roles, id, summary).with(change)]
     };
-    let switchover =
-        change_roles(RoleChange::Switchover, "switchOver", "Switches over to the standby");
-    let failover = change_roles(RoleChange::Failover, "failOver", "Takes over from a lost primary");
+    let switchover = change_roles(
+        RoleChange::Switchover,
+        "switchOver",
+        "Makes the standby the primary, without losing a write",
+    );
+    let failover = change_roles(
+        RoleChange::Failover,
+        "failOver",
+        "Makes the standby take over from a lost primary",
+    );
     let failback =
         change_roles(RoleChange::Failback, "failBack", "Switches back to the original primary");
-    let drill = change_roles(RoleChange::Drill, "drillSites", "Switches over and back");
+    let drill = change_roles(
+        RoleChange::Drill,
+        "drillSites",
+        "Tests the standby by making it the primary and switching back",
+    );
     let cancel = site_command(
         recovery::cancel,
         "cancelFailover",
@@ -246,11 +320,15 @@ fn site_routes() -> ApiRouter {
     let pause = site_command(with_body(sites::pause), "pauseFailover", "Pauses automatic failover");
     let resume =
         site_command(with_body(sites::resume), "resumeFailover", "Resumes automatic failover");
-    let rules = site_command(with_body(pair::set), "setPairRules", "Sets rules of the pair");
+    let rules = site_command(
+        with_body(pair::set),
+        "setPairRules",
+        "Changes the archive and failover rules that both sites share",
+    );
     let apply = site_command(
         with_body(pair::apply),
         "applyPairOptions",
-        "Takes the rules from the voters' options",
+        "Sets the archive and failover rules to the values in the voters' configuration",
     );
     let witness = site_command(
         with_body(pair::move_witness),
@@ -260,12 +338,23 @@ fn site_routes() -> ApiRouter {
     let check_witness = site_command(
         with_body(pair::check_witness),
         "checkWitness",
-        "Says whether this site can use a witness",
+        "Checks whether this site can use the given witness",
     );
-    let leave =
-        site_command(recovery::leave, "leavePair", "Continues without a standby or a witness");
+    let leave = site_command(
+        recovery::leave,
+        "leavePair",
+        "Makes the primary continue as a single site, without a standby or a witness",
+    );
     ApiRouter::default()
-        .route("/", [get(plain(parts::site), "site", "Describes the role of this site").or(&[409])])
+        .route(
+            "/",
+            [get(
+                plain(parts::site),
+                "site",
+                "Reports whether this site is the primary or the standby, and its lag",
+            )
+            .or(&[409])],
+        )
         .route("/switchover", switchover)
         .route("/failover", failover)
         .route("/failback", failback)
@@ -274,7 +363,14 @@ fn site_routes() -> ApiRouter {
         .route("/pause", [pause])
         .route("/resume", [resume])
         .route("/pair/rules", [rules])
-        .route("/pair", [get(plain(parts::pair), "pair", "Describes the stored rules of the pair")])
+        .route(
+            "/pair",
+            [get(
+                plain(parts::pair),
+                "pair",
+                "Lists the archive and failover rules that both sites share",
+            )],
+        )
         .route("/pair/apply", [apply])
         .route("/pair/witness", [witness])
         .route("/pair/witness/check", [check_witness])

@@ -34,21 +34,38 @@ pub(super) fn routes() -> ApiRouter {
     let (is_live, is_ready) =
         ("Whether the process responds", "Whether this node should get traffic");
     ApiRouter::default()
-        .route("/health", [probe(health, "health", "Says what this node can serve")])
+        .route(
+            "/health",
+            [probe(health, "health", "Reports this node's health, with the result of each check")],
+        )
         .route("/health/live", [probe(live, "live", is_live)])
         .route("/health/ready", [probe(ready, "ready", is_ready)])
         .route("/livez", [probe(live, "livez", is_live)])
-        .route("/livez/{check}", [probe(live_check, "livezCheck", "The same, as a check of etcd")])
+        .route(
+            "/livez/{check}",
+            [probe(
+                live_check,
+                "livezCheck",
+                "The same as /livez, for probes that name one of etcd's checks",
+            )],
+        )
         .route("/readyz", [probe(ready, "readyz", is_ready)])
-        .route("/readyz/{check}", [probe(ready_check, "readyzCheck", "Whether one check passes")])
+        .route(
+            "/readyz/{check}",
+            [probe(ready_check, "readyzCheck", "Whether one named readiness check passes")],
+        )
         .route(
             "/version",
-            [get(version, "version", "The versions of the program and the etcd API")],
+            [get(version, "version", "The versions of Mainstay and of its etcd API")],
         )
         .route("/metrics", [get(metrics_page::get, "metrics", "Metrics for Prometheus")])
         .route(
             "/openapi.json",
-            [get(async |_: NoQuery| OpenApiDocument, "openapi", "This document")],
+            [get(
+                async |_: NoQuery| OpenApiDocument,
+                "openapi",
+                "The OpenAPI description of all routes",
+            )],
         )
 }
 

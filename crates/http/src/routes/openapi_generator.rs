@@ -197,7 +197,7 @@ fn key_declarations() -> [RouteDeclaration; 3] {
             }
         };
     let get = "Reads a key; its revisions and lease are in the headers";
-    let delete = "Deletes a key; a missing one is no error";
+    let delete = "Deletes a key, and also succeeds if the key does not exist";
     [
         declare(Method::GET, "getKey", get, &[304, 404, 410], |operation| {
             key::<GetQuery, IfNoneMatchHeader>(operation);

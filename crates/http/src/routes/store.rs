@@ -37,7 +37,7 @@ pub(super) fn routes() -> ApiRouter {
         list.priority(Scan).with_text(OF_PAIRS).or(&[410]),
         delete_keys.priority(Write).honours(Guard).or(&[412]),
     ];
-    let txn = post(txn::post, "txn", "Compares, then runs one of two lists of operations");
+    let txn = post(txn::post, "txn", "Runs a transaction");
     let txn = txn.priority(Write).honours(Guard).with_large_body().with_text(OF_PAIRS);
     let batch = post(batch::post, "batch", "Runs many independent operations");
     let batch = batch.priority(Write).honours(InOperations).with_large_body().with_text(OF_PAIRS);
@@ -45,13 +45,17 @@ pub(super) fn routes() -> ApiRouter {
     let restore = post(
         with_body(key_restore::from_history),
         "restoreKeys",
-        "Puts keys back as they were at a revision",
+        "Restores keys to a revision that is not compacted yet",
     );
     let watch = get(watches::get, "watch", "Streams changes as server-sent events");
-    let session = post(leases::open_session, "openSession", "Opens a session of numbered writes");
+    let session = post(
+        leases::open_session,
+        "openSession",
+        "Opens a session, in which writes have numbers so that they can be retried safely",
+    );
     let import = [
-        get(import::get, "importState", "Describes the running import and the store's content"),
-        post(import::post, "import", "Runs one step of an import into an empty cluster")
+        get(import::get, "importState", "Reports the progress of an import from etcd"),
+        post(import::post, "import", "Runs one step of an import from etcd")
             .honours(Repetition)
             .with_large_body(),
     ];
@@ -86,7 +90,7 @@ fn lease_routes() -> ApiRouter {
         delete(leases::revoke, "revokeLease", "Ends a lease and deletes its keys")
             .honours(Repetition),
     ];
-    let renew = post(leases::keep_alive, "keepLeaseAlive", "Renews a lease to its time to live");
+    let renew = post(leases::keep_alive, "keepLeaseAlive", "Renews a lease");
     ApiRouter::default()
         .route("/", all)
         .route("/{id}", one)
@@ -96,9 +100,10 @@ fn lease_routes() -> ApiRouter {
 /// A release is urgent, because it lets a waiter go on.
 fn lock_routes() -> ApiRouter {
     let list = get(locks::list, "listLocks", "Lists the locks that are held or waited for");
-    let acquire = put(locks::acquire, "acquireLock", "Acquires a lock, an office or a semaphore");
+    let acquire =
+        put(locks::acquire, "acquireLock", "Acquires a lock or a semaphore, or wins an election");
     let read = get(locks::get, "getLock", "Reads who holds a lock, or waits for a change");
-    let release = delete(locks::release, "releaseLock", "Releases one acquisition of a lock");
+    let release = delete(locks::release, "releaseLock", "Releases a lock, given its fencing token");
     let one = [
         read.priority(Read).with_text(OF_LOCKS).with_heartbeat().or(&[409]),
         acquire.priority(Write).honours(Repetition).with_text(OF_LOCKS).with_heartbeat().or(&[413]),

@@ -1,7 +1,15 @@
-//! Serves a connection of HTTP/2 with h2, see ADR 17.
+//! Serves a connection of HTTP/2 with h2 and without hyper. The reasons are in
+//! `docs/internals/decisions.md#requests-run-in-their-connections-task`.
 //!
 //! h2 closes a connection, with all of its watches, when one of its limits is exceeded. They are
 //! set so that a client that follows the protocol and the announced settings does not reach them.
+//!
+//! hyper has no setting for two of them, `data_frame_budget` and `max_concurrent_reset_streams`. With
+//! their defaults, h2 closes the connection of a client that renews 2,500 leases at the same time.
+//!
+//! These optimisations were measured, and saved too little CPU time for their risks: huge pages (2 %),
+//! peeking at requests to delay their TCP acknowledgement (5 %), and polling the sockets only once a
+//! millisecond (8 %, with a delay on every hop).
 
 mod connection_task;
 mod paced_stream;

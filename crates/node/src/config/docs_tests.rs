@@ -1,4 +1,4 @@
-//! Generates the tables in `docs/reference/configuration.md`, and checks the defaults that they state.
+//! Generates the list in `docs/reference/options.md`, and checks the defaults that they state.
 
 use std::{env, fmt::Write as _, fs, path::Path};
 
@@ -7,50 +7,37 @@ use mainstay_disaster_recovery::PERMIT_TTL_DEFAULT;
 
 use super::{Config, Options};
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/options.md");
 const UPDATE: &str = "UPDATE_DOCS=1 cargo test -p mainstay-node --lib";
 
-/// The default that the help of `flag` states, and the rest of the help in one line.
+/// The default that the help of `flag` states, and the help's first sentence.
 fn default_and_meaning(flag: &Arg) -> (String, String) {
-    let help = flag.get_long_help().or(flag.get_help()).expect("has a doc comment").to_string();
-    let (summary, details) = help.split_once("\n\n").unwrap_or((&help, ""));
-    let (summary, default) = summary.split_once(" [default: ").unwrap_or((summary, "none]"));
+    let help = flag.get_help().expect("has a doc comment").to_string();
+    let (meaning, default) = help.split_once(" [default: ").unwrap_or((&help, "]"));
     let default = default.strip_suffix(']').expect("the default ends the summary");
-    let meaning = format!("{summary}. {details}");
-    (default.to_owned(), meaning.split_whitespace().map(linked).collect::<Vec<_>>().join(" "))
-}
-
-/// Makes a link of `docs/PAGE#SECTION.` at the end of a sentence.
-fn linked(word: &str) -> String {
-    match word.strip_circumfix("docs/", '.') {
-        Some(target) => match target.split_once('#').unwrap_or((target, "")) {
-            ("reference/configuration.md", section) => format!("[below](#{section})."),
-            (page, _section) => {
-                let name = page.rsplit('/').next().unwrap_or(page);
-                format!("[{name}](../{target}).")
-            }
-        },
-        None => word.to_owned(),
-    }
+    (default.to_owned(), meaning.to_owned())
 }
 
 /// Whether `default` is a value of its option, and not a description of one.
 fn is_value(default: &str) -> bool {
-    default != "none" && (!default.contains(' ') || default.contains('*'))
+    !default.is_empty() && (!default.contains(' ') || default.contains('*'))
 }
 
-fn tables() -> String {
+fn list() -> String {
     let (mut text, mut heading) = (String::new(), "");
     for flag in Options::declared() {
         let own = flag.get_help_heading().unwrap_or("Node, archive and sites");
         if own != heading {
             heading = own;
-            write!(text, "\n### {heading}\n\n| option | default | meaning |\n|---|---|---|\n")
-                .expect("is written");
+            write!(text, "\n## {heading}\n\n").expect("is written");
         }
         let (default, meaning) = default_and_meaning(flag);
-        let default = if is_value(&default) { format!("`{default}`") } else { default };
-        writeln!(text, "| `{}` | {default} | {meaning} |", flag.get_id()).expect("is written");
+        let default = match default.as_str() {
+            "" => default,
+            value if is_value(value) => format!(" Default: `{value}`."),
+            words => format!(" Default: {words}."),
+        };
+        writeln!(text, "- `{}`: {meaning}.{default}", flag.get_id()).expect("is written");
     }
     text
 }
@@ -58,14 +45,13 @@ fn tables() -> String {
 #[test]
 fn the_page_of_options_is_generated_from_their_declarations() {
     let page = fs::read_to_string(PAGE).expect("reads");
-    let (before, rest) = page.split_once("<!-- Generated").expect("has the first marker");
-    let (_old, after) = rest.split_once("<!-- End").expect("has the second marker");
-    let marker = format!("<!-- Generated from the options' declarations by `{UPDATE}`. -->");
-    let generated = format!("{before}{marker}\n{}\n<!-- End{after}", tables());
+    let (before, _old) = page.split_once("<!-- Generated").expect("has the marker");
+    let marker = format!("<!-- Generated from here on by `{UPDATE}`. -->");
+    let generated = format!("{before}{marker}\n{}", list());
     if env::var_os("UPDATE_DOCS").is_some() {
         fs::write(PAGE, generated).expect("writes");
     } else {
-        assert!(page == generated, "docs/reference/configuration.md is out of date; run {UPDATE}");
+        assert!(page == generated, "docs/reference/options.md is out of date; run {UPDATE}");
     }
 }
 

@@ -1,8 +1,8 @@
 //! The options of a node, each declared once.
 //!
 //! A field declares a flag, an environment variable and a key of the file, all with its name. Its
-//! doc comment is the help and the row in `docs/reference/configuration.md`: a summary that ends with the
-//! default, then details in a second paragraph. To add an option, add the field, use it in
+//! doc comment is the help: a summary that ends with the default, then details in a second paragraph.
+//! The summary is also its line in `docs/reference/options.md`. To add an option, add the field, use it in
 //! `Config::resolve`, and run the tests of this crate with `UPDATE_DOCS=1`.
 
 pub(super) mod security;
@@ -55,7 +55,8 @@ option_group! {
         /// where TLS is required. Required if the node listens on every address (`0.0.0.0`).
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub advertise_client_urls: Option<Vec<String>>,
-        /// Where peers dial this node [default: its entry in bootstrap, else the peer address]
+        /// The address at which peers reach this node [default: its entry in bootstrap, else the
+        /// peer address]
         ///
         /// Required if the node listens on every address and is not in `bootstrap`.
         #[arg(long, value_name = "HOST:PORT")]
@@ -66,89 +67,102 @@ option_group! {
         /// `advertise_peer_addr`.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub advertise_peer_urls: Option<Vec<String>>,
-        /// Create a cluster of these nodes; every node gets the same list, in any order [default:
-        /// this node alone, if its peer address is on loopback]
+        /// The first nodes of a new cluster, as `NAME=HOST:PORT`; the same list on every node
+        /// [default: this node alone, if its peer address is on loopback]
         ///
-        /// Ignored if the data directory already belongs to a cluster; with `join`, also if those
-        /// of the founders do. See docs/guides/membership.md#nodes-that-all-have-the-same-options.
+        /// Ignored if the data directory already belongs to a cluster. With `join`, it is also
+        /// ignored if the listed nodes already form a cluster. See
+        /// docs/operate/members.md#adding-a-node.
         #[arg(long, value_name = "NAME=PEER,...", value_delimiter = ',')]
         pub bootstrap: Option<Vec<String>>,
-        /// Join the cluster of the nodes that serve clients here
+        /// The client URLs of an existing cluster that this node joins
         ///
         /// Ignored if the data directory already belongs to a cluster; with `bootstrap`, also if
-        /// the cluster does not exist yet. See docs/guides/membership.md#adding-a-node.
+        /// the cluster does not exist yet. See docs/operate/members.md#adding-a-node.
         #[arg(long, value_name = "URL,...")]
         pub join: Option<String>,
-        /// Join through these peer addresses, with the id that `etcdctl member add` reserved
+        /// The peer addresses through which this node joins after `etcdctl member add`
         ///
-        /// In the place of `bootstrap` and `join`; ignored if the data directory already belongs to
-        /// a cluster. See docs/guides/membership.md#adding-a-member-before-it-runs.
+        /// It replaces `bootstrap` and `join`, and is ignored if the data directory already belongs
+        /// to a cluster. The node's peer address must be written as in `member add`. See
+        /// docs/operate/members.md#adding-a-node.
         #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
         pub join_peers: Option<Vec<String>>,
         /// Keep this node's data and become the only member of a new cluster [default: false]
         ///
-        /// For the survivor of a lost majority. See docs/runbook/lost-quorum.md#at-the-start-of-a-node.
+        /// For the survivor of a lost majority. See docs/runbook/lost-quorum.md#using-etcds-flag.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub force_new_cluster: Option<bool>,
         /// Join again as a new node if the cluster has removed this one [default: false]
         ///
-        /// For supervisors that reuse volumes, such as Kubernetes; it needs `join`. The old files are
-        /// set aside. See docs/reference/membership.md#with-both-bootstrap-and-join.
+        /// For supervisors that reuse volumes, such as Kubernetes; it needs `join`. The old files
+        /// move to `removed-ID`. While this node leads, it also removes members that `bootstrap`
+        /// does not list, once they have been silent for `dead_after_ms`.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub rejoin_after_removal: Option<bool>,
-        /// Found an empty cluster although the archive holds these earlier ones of this site
+        /// The ids of earlier clusters in the archive whose data you give up, so that an empty
+        /// cluster may start
         ///
-        /// The log of a waiting node names the ids. The option has no effect on any later cluster. See
-        /// docs/runbook/restored-cluster.md#starting-anew.
+        /// The log of a waiting node names the ids. The option has no effect on any later cluster.
+        /// See docs/runbook/restored-cluster.md#starting-anew.
         #[arg(long, value_name = "ID,...", value_delimiter = ',')]
         pub start_anew_after: Option<Vec<String>>,
         /// Whether the node repairs damage to its data: `off`, `observe` or `on` [default: on]
         ///
-        /// With `observe`, it records what it would do. See docs/guides/integrity.md#repair.
+        /// With `observe`, it records what it would do. With any value, a node stops serving if the
+        /// keys in its memory are damaged. See docs/start/cluster.md#damage-and-repair.
         #[arg(long, value_name = "MODE")]
         pub repair: Option<String>,
-        /// How fast each of memory, log and snapshot is verified; `0` for never [default: 2097152]
+        /// How fast the scrub reads the memory, the log and the snapshot; `0` turns it off
+        /// [default: 2097152]
         ///
-        /// See docs/guides/integrity.md#the-scrub.
+        /// The rate applies to each of the three. See docs/start/cluster.md#damage-and-repair.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes_per_second)]
         pub scrub_bytes_per_second: Option<u64>,
         /// The shortest time between two passes of the scrub, at most a week [default: 180000]
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub scrub_interval_ms: Option<u64>,
-        /// The most bytes of large values that stay in memory; older ones are read from disk
+        /// The memory for recent values of 512 bytes or more; older ones are read from disk
         /// [default: 128 MiB, at most an eighth of the memory]
         ///
-        /// See docs/guides/operations.md#values-on-disk.
+        /// If the metric `mainstay_cold_reads_total{source="disk"}` grows quickly, reads wait for
+        /// the disk, and the machine needs more memory.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub value_cache_bytes: Option<u64>,
         /// Whether this node compresses large values and its snapshots [default: true]
         ///
-        /// Every node reads them in any case. See docs/guides/operations.md#compression.
+        /// Values of 1 KiB or more are compressed. The quota counts their full size, and every node
+        /// can read them whatever its own option says.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub compression: Option<bool>,
         /// How long to retry joining, at most a day [default: 60000]
         ///
-        /// See docs/guides/membership.md#when-it-cannot-join.
+        /// After that, the node exits with code 4. If the cluster rejects it, it exits with code 1
+        /// immediately.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub join_timeout_ms: Option<u64>,
-        /// A file with `NAME:PASSWORD` of a user with role `root`, to join with authentication
+        /// A file with the `NAME:PASSWORD` of a user with the role `root`, for joining a cluster
+        /// that has users
         #[arg(long, value_name = "FILE")]
         pub join_user_file: Option<PathBuf>,
         /// What the console calls the cluster [default: its id]
         #[arg(long, value_name = "NAME")]
         pub cluster_name: Option<String>,
-        /// The failure zone of this node, shown in `GET /v1/cluster`
+        /// The failure zone of this node, such as its rack or availability zone
         #[arg(long)]
         pub zone: Option<String>,
         /// The zone to which leadership returns when a voter there is healthy
         ///
-        /// The same on every node. See docs/guides/operations.md#a-preferred-zone.
+        /// The same on every node. See docs/operate/members.md#a-preferred-zone.
         #[arg(long, value_name = "ZONE")]
         pub preferred_zone: Option<String>,
-        /// The site of this node, shown in `GET /v1/cluster`
+        /// The name of this node's site
+        ///
+        /// See docs/operate/second-site.md#configuring-by-hand.
         #[arg(long)]
         pub site: Option<String>,
-        /// The least timings of a cluster that this node creates: `lan` or `wan` [default: lan]
+        /// The shortest heartbeats and timeouts of a cluster that this node creates: `lan` or `wan`
+        /// [default: lan]
         ///
         /// `lan` has heartbeats every 50 ms and a leader lease of 300 ms, `wan` 250 and 1,500 ms.
         /// Either grows by itself with slow links and disks.
@@ -157,13 +171,15 @@ option_group! {
         /// The initial quota of a cluster that this node creates [default: a quarter of the disk,
         /// at most 64 GiB]
         ///
-        /// It counts logical bytes, and is at least 16777216. See
-        /// docs/reference/configuration.md#the-default-quota.
+        /// It counts the uncompressed size of all versions, and is at least 16 MiB. To change it
+        /// later, run `mainstay settings`. See docs/operate/production.md#sizing.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub quota_bytes: Option<u64>,
-        /// Whether an idle node reads or writes a sector now and then, to check its disk [default: true]
+        /// Whether an idle node reads or writes a sector now and then, to check its disk [default:
+        /// true]
         ///
-        /// `false` lets the disk sleep. See docs/guides/operations.md#an-idle-node.
+        /// It reads every 30 seconds, and writes once an hour. `false` lets the disk sleep, and the
+        /// node then notices a failed disk only at the next write.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub disk_probe: Option<bool>,
         /// The interval of progress notifications to watches of the etcd API [default: 600000]
@@ -172,55 +188,58 @@ option_group! {
         /// `--watch-progress-notify-interval`.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub watch_progress_interval_ms: Option<u64>,
-        /// The time between two compactions by a number of revisions while this node leads
-        /// [default: 1000]
+        /// The time between two compactions with `auto_compaction_mode = revision` [default: 1000]
         ///
         /// At least 1000. With etcd's flags the default is five minutes, as in etcd.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub revision_compaction_interval_ms: Option<u64>,
         /// Where to archive every change: a directory, `s3://BUCKET/PATH`, `gs://...` or `az://...`
         ///
-        /// The same on every node. See docs/guides/backup.md.
+        /// The same on every node. See docs/operate/archive.md.
         #[arg(long, value_name = "URL")]
         pub archive: Option<String>,
-        /// For how many days every point can be restored from the archive [default: 7]
+        /// For how many days any moment can be restored from the archive [default: 7]
         #[arg(long, value_name = "DAYS", value_parser = amount::days)]
         pub archive_days: Option<u64>,
-        /// For how many days the archive keeps one base a day [default: 30]
+        /// For how many days the archive keeps one full copy of each day [default: 30]
         #[arg(long, value_name = "DAYS", value_parser = amount::days)]
         pub archive_daily_days: Option<u64>,
-        /// How much log to keep while it cannot be archived, at least 67108864
-        /// [default: 4294967296]
+        /// How much of its log a node keeps while the archive is down [default: 4294967296]
+        ///
+        /// At least 64 MiB. A node with a nearly full disk keeps less.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub archive_log_bytes: Option<u64>,
         /// When to test restores from the archive, in cron's syntax and UTC [default: 0 3 * * *]
         ///
-        /// With `off`, only on request. See docs/guides/backup.md#drills.
+        /// With `off`, only on request. It also takes names such as `@daily`, and a sixth field in
+        /// front for the second. See docs/operate/archive.md#test-it.
         #[arg(long, value_name = "CRON")]
         pub archive_drills: Option<String>,
         /// Encrypt the archive with the keys in this file, which `mainstay backup key new` makes
         ///
-        /// The same on every node of every site. See docs/guides/security.md#encrypted-backups.
+        /// The same on every node of both sites. It is read at the start. See
+        /// docs/operate/archive.md#encryption.
         #[arg(long, value_name = "FILE")]
         pub archive_key_file: Option<PathBuf>,
-        /// The time between two segments of the archive, each of which is a request [default: 1000]
+        /// The time between two uploads of changes to the archive [default: 1000]
         ///
         /// 100 to 300000, and at most 2000 with `witness` or `archive_ack = bounded`. See
-        /// docs/guides/backup.md#costs.
+        /// docs/operate/archive.md#retention-and-costs.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub archive_interval_ms: Option<u64>,
-        /// When a write is acknowledged: `before`, `bounded` or `after` it is archived
-        /// [default: before, or after with automatic failover]
+        /// Whether a write is acknowledged `before` or `after` it is archived, or before it with a
+        /// `bounded` lag [default: before, or after with automatic failover]
         ///
-        /// See docs/guides/sites.md#how-much-can-be-lost.
+        /// See docs/operate/second-site.md#how-much-a-failover-may-lose.
         #[arg(long, value_name = "WHEN")]
         pub archive_ack: Option<String>,
-        /// The archive of the primary whose standby a new cluster becomes
+        /// The primary's archive, which makes a new cluster its standby
         ///
-        /// See docs/guides/sites.md#a-standby.
+        /// See docs/operate/second-site.md#configuring-by-hand.
         #[arg(long, value_name = "URL")]
         pub standby_of: Option<String>,
-        /// The id of the primary's cluster, if unrelated ones use that archive [default: the only one]
+        /// The id of the primary's cluster, if several unrelated clusters use its archive [default:
+        /// the only one]
         #[arg(long, value_name = "ID")]
         pub standby_cluster: Option<String>,
         /// The client URLs of the witness, which decides which site may write
@@ -230,14 +249,18 @@ option_group! {
         #[arg(long, value_name = "FILE")]
         pub witness_user_file: Option<PathBuf>,
         /// Whether a standby takes over by itself: `off`, `observe` or `on` [default: observe]
+        ///
+        /// With `observe`, it only records that it would have taken over.
         #[arg(long, value_name = "MODE")]
         pub failover: Option<String>,
         /// How long the standby waits for a silent primary, 3000 to 20000 [default: 10000]
         ///
-        /// See docs/guides/sites.md#a-shorter-failover.
+        /// See docs/operate/second-site.md#how-much-a-failover-may-lose.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub permit_ttl_ms: Option<u64>,
-        /// When to switch over and back, in cron's syntax and UTC [default: off]
+        /// When to switch over to the standby and back, in cron's syntax and UTC [default: off]
+        ///
+        /// A drill is skipped if less than a quarter of the error budget is left.
         #[arg(long, value_name = "CRON")]
         pub switchover_drills: Option<String>,
         /// The log level: `off`, `error`, `warn`, `info` or `debug` [default: info]
@@ -248,26 +271,28 @@ option_group! {
         /// The format of the log: `text`, or `json` with one object per line [default: text]
         #[arg(long, value_name = "FORM")]
         pub log_format: Option<LogFormat>,
-        /// Where to write who did what: `stdout` or a file
+        /// Where to write the audit log: `stdout` or a file
         ///
-        /// See docs/guides/security.md#audit-log.
+        /// See docs/operate/security.md#the-audit-log.
         #[arg(long, value_name = "FILE")]
         pub audit_log: Option<String>,
-        /// What the audit log contains: `administration`, or all `writes`, too
-        /// [default: administration]
+        /// What the audit log records: `administration`, or also all `writes` [default:
+        /// administration]
         #[arg(long, value_name = "DETAIL")]
         pub audit_detail: Option<AuditDetail>,
-        /// The scheduler: `current_thread` or `multi_thread` [default: current_thread]
+        /// Whether the node uses one core (`current_thread`) or all of them (`multi_thread`)
+        /// [default: current_thread]
         ///
-        /// The first runs everything but disk I/O on one thread, which is best on small machines;
-        /// the second has one worker thread per core. See
-        /// docs/reference/configuration.md#builds-with-tokio_unstable.
+        /// The first runs everything but disk I/O on one thread, which is best on small machines.
+        /// The second works best in a binary that was built in the repository or taken from a
+        /// package: `cargo install --git` leaves out a compiler flag without which a woken task
+        /// cannot move to an idle thread.
         #[arg(long, value_name = "KIND")]
         pub runtime: Option<RuntimeKind>,
-        /// Limits against overload, as in `client_rate=1000` [default: each key has its own]
+        /// Limits against overload, as in `client_rate=1000`
         ///
-        /// In the file also a table `[protection]` at its end. Sources are merged key by key.
-        /// Settings that the cluster stores take precedence. See docs/reference/limits.md.
+        /// In the file, it can also be a table `[protection]` at the end. Sources are merged key by
+        /// key, and settings that the cluster stores take precedence. See docs/operate/sharing.md.
         #[arg(long, value_name = "KEY=VALUE,...", value_delimiter = ',')]
         pub protection: Option<Vec<String>>,
         /// Several listeners, and Unix sockets.
@@ -289,14 +314,16 @@ option_group! {
     /// The options from one source. `None` means that the source does not set the option.
     #[command(next_help_heading = "Several listeners")]
     pub struct ListenOptions {
-        /// In place of `client_addr`: `http://` and `https://HOST:PORT`, `unix://` and `unixs://PATH`
+        /// Several URLs at which to listen for clients, in place of `client_addr`
         ///
-        /// See docs/reference/configuration.md#listeners.
+        /// Each is `http://HOST:PORT`, `https://HOST:PORT`, `unix://PATH` or `unixs://PATH`. A URL
+        /// without TLS checks no certificate. As in etcd, `0.0.0.0` means every address of IPv4 and
+        /// IPv6.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub listen_client_urls: Option<Vec<String>>,
-        /// URLs for clients without gRPC, which take over the JSON gateway and `/metrics`
+        /// Further URLs at which to listen for clients that do not use gRPC
         ///
-        /// See docs/reference/configuration.md#what-a-listener-serves.
+        /// As in etcd, the other client URLs then serve neither the JSON gateway nor `/metrics`.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub listen_client_http_urls: Option<Vec<String>>,
         /// Whether etcd's JSON gateway is served [default: true]
@@ -304,10 +331,13 @@ option_group! {
         /// Without it, `listen_client_http_urls` serve only probes and metrics.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub grpc_gateway: Option<bool>,
-        /// In place of `peer_addr`: `http://` and `https://HOST:PORT`
+        /// Several `http://` or `https://` URLs at which to listen for peers, in place of
+        /// `peer_addr`
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub listen_peer_urls: Option<Vec<String>>,
-        /// In place of `metrics_addr`: URLs as for clients, with the same certificates
+        /// Several URLs at which to serve probes and metrics, in place of `metrics_addr`
+        ///
+        /// They have the same forms and certificates as those for clients.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub listen_metrics_urls: Option<Vec<String>>,
         /// The permissions of Unix sockets, in octal; `660` admits the group [default: 600]
@@ -324,17 +354,20 @@ option_group! {
         /// [default: periodic]
         #[arg(long, value_name = "MODE")]
         pub auto_compaction_mode: Option<String>,
-        /// The history to keep: a duration (`30m`) or a number of hours or revisions; `0` for all
+        /// How much history to keep, such as `30m`, or a number of hours or revisions; `0` keeps
+        /// all
         ///
-        /// See docs/reference/configuration.md#options-and-cluster-settings.
+        /// Removing the option leaves the setting as it is. See
+        /// docs/operate/members.md#cluster-settings.
         #[arg(long, value_name = "AMOUNT")]
         pub auto_compaction_retention: Option<String>,
-        /// The size of a write, as etcd's `--max-request-bytes`; a value has at most 2 MiB
+        /// The maximum size of a value, as with etcd's `--max-request-bytes`; at most 2 MiB
         ///
-        /// See docs/reference/configuration.md#limits-of-a-request.
+        /// See docs/start/guarantees.md#size-limits.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
         pub request_bytes_max: Option<u64>,
-        /// The operations of a transaction, as etcd's `--max-txn-ops`; at most 4096 take effect
+        /// The maximum number of operations in a transaction, as with etcd's `--max-txn-ops`; at
+        /// most 4096
         #[arg(long, value_name = "COUNT")]
         pub txn_operations_max: Option<u64>,
     }
@@ -344,37 +377,49 @@ option_group! {
     /// The options from one source. `None` means that the source does not set the option.
     #[command(next_help_heading = "Reliability")]
     pub struct ReliabilityOptions {
-        /// The time between two health checks, 500 to 240000 [default: 30000]
+        /// The time between two checks from which a node computes its uptime [default: 30000]
         ///
-        /// See docs/guides/reliability.md#health-checks-and-uptime.
+        /// 500 to 240000. A check passes if the node serves a linearizable read and accepts writes.
+        /// Checks that were due while the node was down count as failed.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub health_check_interval_ms: Option<u64>,
-        /// The share of requests that should not fail, at least 95 and below 100 [default: 99.9]
+        /// The percentage of requests that should succeed [default: 99.9]
+        ///
+        /// At least 95 and below 100. See docs/operate/monitoring.md#error-budgets.
         #[arg(long, value_name = "PERCENT")]
         pub availability_objective: Option<Percent>,
-        /// The time that a write may take, 1 to 60000 [default: the measured commit time plus 100,
+        /// The time that a write should take at most [default: the measured commit time plus 100,
         /// or plus 500 with the profile wan]
+        ///
+        /// 1 to 60000. The commit time is two round trips and two syncs.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub latency_budget_ms: Option<u64>,
-        /// The share of writes that should keep that budget, at least 95 and below 100
-        /// [default: 99]
+        /// The percentage of writes that should stay within `latency_budget_ms` [default: 99]
+        ///
+        /// At least 95 and below 100.
         #[arg(long, value_name = "PERCENT")]
         pub latency_objective: Option<Percent>,
-        /// The failed calls in a row that open a circuit breaker [default: 5]
+        /// The number of failed calls in a row after which a node suspends its calls to another
+        /// system [default: 5]
+        ///
+        /// The archive, each webhook and the trace collector have such a circuit breaker.
         #[arg(long, value_name = "CALLS")]
         pub breaker_failures: Option<u32>,
-        /// How long the breaker of a webhook or of the trace collector stays open, 500 to 240000
-        /// [default: 60000]
+        /// How long calls to a failing webhook or trace collector stay suspended [default: 60000]
+        ///
+        /// 500 to 240000.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub breaker_open_ms: Option<u64>,
         /// Where to post alerts: up to 8 `http` or `https` URLs
         ///
-        /// See docs/guides/reliability.md#webhooks.
+        /// Logs show only the scheme, host and port, so the path may contain a token. See
+        /// docs/operate/monitoring.md#webhooks.
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub webhook_urls: Option<Vec<String>>,
-        /// What webhooks get: `standard`, or `alertmanager` [default: standard]
+        /// The format of notifications: `standard` or `alertmanager` [default: standard]
         ///
-        /// See docs/guides/reliability.md#alertmanager.
+        /// Alerts for Alertmanager have the labels `alertname`, `subject`, `node`, `cluster_id` and
+        /// `service`, and are repeated every minute.
         #[arg(long, value_name = "FORMAT", value_parser = webhook_format)]
         pub webhook_format: Option<WebhookFormat>,
         /// A file with the secret that signs alerts, 24 to 64 bytes in base64
@@ -389,15 +434,15 @@ option_group! {
         pub webhook_authorization_file: Option<PathBuf>,
         /// The OpenTelemetry collector for traces (OTLP/HTTP)
         ///
-        /// See docs/guides/tracing.md.
+        /// See docs/operate/monitoring.md#traces-and-logs.
         #[arg(long, value_name = "URL")]
         pub trace_url: Option<String>,
-        /// A file with the `Authorization` header for that collector
+        /// A file with the `Authorization` header for the trace collector
         ///
         /// Read at start.
         #[arg(long, value_name = "FILE")]
         pub trace_authorization_file: Option<PathBuf>,
-        /// The share of writes without a `traceparent` that is traced [default: 1]
+        /// The percentage of writes without a `traceparent` header that are traced [default: 1]
         #[arg(long, value_name = "PERCENT")]
         pub trace_percent: Option<Percent>,
     }

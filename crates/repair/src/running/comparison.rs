@@ -15,6 +15,10 @@
 //!
 //! If voters differ and no hash has a majority, the state is *contested*. If that lasts, it becomes
 //! a *dispute*, which stops writes.
+//!
+//! A dispute can outlast its cause. If the voter that could break the tie needs a snapshot, it gets none,
+//! and the dispute lasts until the wrong voter is restarted. A restart does not help if that voter has
+//! already saved its state in a snapshot; an operator must then restore or recover the cluster.
 
 use std::{
     cmp::Reverse,

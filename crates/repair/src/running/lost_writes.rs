@@ -5,6 +5,13 @@
 //! Only clients' writes count as lost. If this node has none of those beyond the fork, the repair
 //! replaces its log. A loss is proposed to the leader, so that the cluster reports it even without
 //! this node.
+//!
+//! That report has limits:
+//!
+//! - At a standby, the loss is shown only while this node runs.
+//! - This node proves nothing about its last batch if it was killed right after it, or if it was a
+//!   follower that never learned of the commit.
+//! - The loss may go unnoticed if the new leader has already purged those positions of its log.
 
 use std::time::Duration;
 

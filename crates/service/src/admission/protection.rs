@@ -43,7 +43,7 @@ pub(crate) enum ProtectionMechanism {
 /// The names of the patterns, in the order of [`ProtectionMechanism`].
 const MECHANISMS: [&str; 5] = ["rates", "fairness", "memory", "lanes", "fallback"];
 
-/// The limits that an operator sets for one node; `docs/reference/limits.md` lists the keys.
+/// The limits that an operator sets for one node; `docs/operate/sharing.md` lists the keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Protection {
     pub(crate) rates: RateSettings,
@@ -385,7 +385,7 @@ pub(crate) mod tests {
 
     #[test]
     fn every_key_is_documented() {
-        let page = include_str!("../../../../docs/reference/limits.md");
+        let page = include_str!("../../../../docs/operate/sharing.md");
         for key in Protection::default().entries().keys() {
             assert!(page.contains(&format!("| `{key}` |")), "{key}");
         }

@@ -3,7 +3,7 @@
 //! An operation is checked for everything that it accesses: the operations nested in a transaction,
 //! its compares, the previous values that a response includes, the lease that a key is attached to,
 //! and the keys of a lease. The rules are etcd's, and stricter where etcd omits a check:
-//! `docs/guides/security.md` shows them for every call.
+//! `docs/reference/routes.md` shows them for every route.
 //!
 //! Who the client is, and when a check has to be repeated, is decided in
 //! [`authorizer`](super::authorizer).

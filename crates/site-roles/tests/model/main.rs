@@ -44,7 +44,10 @@ enum Bug {
 /// A search: how much may happen in it.
 #[derive(Debug, Default)]
 struct Search {
+    /// How often something goes wrong, such as a call that fails or takes effect late, a crash, an outage
+    /// of the store, or a missed renewal.
     faults: u8,
+    /// How many commands operators give, such as a switchover, a failover or a cancellation.
     orders: u8,
     /// How often other events come between two calls of one decision.
     delays: u8,

@@ -9,7 +9,7 @@
 //! 0   magic "MFRM"                    4 bytes
 //! 4   payload length in bytes         u32
 //! 8   segment id                      u64
-//! 16  sequence                        u64, one more than the frame before in the same segment
+//! 16  sequence                        u64, one more than that of the frame before
 //! 24  offset of this frame            u64, in its file
 //! 32  checksum of the frame before    u32, 0 for the first frame of a log
 //! 36  checksum of this frame          u32, CRC32C of bytes 0..36 and 40..end, padding included,

@@ -1,4 +1,4 @@
-//! The canary's metrics for Prometheus. `docs/guides/reliability.md` lists them.
+//! The canary's metrics for Prometheus. `docs/reference/metrics.md` lists them.
 
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -41,25 +41,35 @@ impl Default for Metrics {
         // From 0.5 ms to 8 s.
         let histogram: fn() -> Histogram = || Histogram::new(exponential_buckets(0.000_5, 2.0, 15));
         let metrics = Self {
-            rounds: add(to, "rounds", "Rounds by their result", Family::default()),
-            violations: add(to, "violations", "Violations by their check", Family::default()),
+            rounds: add(
+                to,
+                "rounds",
+                "The canary's rounds of checks, by result",
+                Family::default(),
+            ),
+            violations: add(
+                to,
+                "violations",
+                "Broken guarantees that the canary has found, by check",
+                Family::default(),
+            ),
             last_passed: add(
                 to,
                 "last_passed_timestamp_seconds",
-                "When every check last passed through every member; 0 if never",
+                "When all of the canary's checks last passed on all members; 0 if never",
                 Gauge::default(),
             ),
-            errors: add(to, "errors", "Requests to a member that failed", Family::default()),
+            errors: add(to, "errors", "The canary's failed requests, by member", Family::default()),
             last_success: add(
                 to,
                 "last_success_timestamp_seconds",
-                "When a check last passed through a member; 0 if never",
+                "When one of the canary's checks last passed on a member; 0 if never",
                 Family::default(),
             ),
             latency: add(
                 to,
                 "request_duration_seconds",
-                "The latency of successful requests to a member",
+                "The latency of the canary's successful requests, by member",
                 Family::new_with_constructor(histogram),
             ),
             members: Mutex::default(),

@@ -3,7 +3,7 @@
 //! The crate is used as documented, and the results are compared with those of etcd. The
 //! conformance suite compares all fields; these tests cover programs that only change their
 //! endpoints from etcd to Mainstay. `MAINSTAY` contains the path of the program under test;
-//! `scripts/etcd-client.sh` sets it, and `docs/internals/testing.md` describes how to run the tests manually.
+//! `scripts/etcd-client.sh test` sets it and runs the tests.
 
 mod elections;
 mod failover;

@@ -34,22 +34,14 @@ impl RunbookRunner {
         self.keep(name, Process::start(Path::new("/bin/sh"), ["-euc", &script], &log, &log));
     }
 
-    /// Does what `PROGRAM & echo $! > FILE` does, with a process that ends with the test.
-    pub(super) fn start_in_background(&mut self, program: &str, pid_file: &str) {
-        let name = pid_file.trim_end_matches(".pid");
-        // The page may have ended an earlier process of this name with `kill`.
-        self.processes.remove(name);
-        self.start_command(name, program);
-        let pid = self.processes[name].id();
-        fs::write(self.file(pid_file), format!("{pid}\n")).expect("the directory is ours");
-    }
-
     /// Starts `mainstay dev` with these flags, and waits until it invites the user to go on.
     pub async fn start_dev(&mut self, flags: &str) {
         let data = self.file("mainstay-dev").display().to_string();
         let port = self.dev_port.to_string();
         let mut args = vec!["dev", "--base-port", &port, "--data-dir", &data];
         args.extend(flags.split_whitespace());
+        // The log of an earlier cluster has the invitation already.
+        fs::write(self.log("dev"), "").expect("the directory is ours");
         self.keep("dev", self.start_program("dev", &args));
         self.logs("dev", "Ctrl-C ends the cluster").await;
     }

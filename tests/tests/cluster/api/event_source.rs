@@ -14,7 +14,7 @@ struct Viewer {
 
 impl Viewer {
     async fn open(browser: Browser, url: &str) -> Self {
-        let guide = RunbookPage::text_of("../guides/python-and-javascript.md");
+        let guide = RunbookPage::text_of("programs/clients.md");
         let (_before, section) = guide.split_once("## In a browser").expect("is there");
         let (_before, rest) = section.split_once("```js\n").expect("has code");
         let (code, _after) = rest.split_once("```").expect("it ends");

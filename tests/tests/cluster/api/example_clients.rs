@@ -52,7 +52,7 @@ async fn the_javascript_client_survives_kills_and_partitions() {
 #[ignore = "second tier"]
 async fn the_programs_in_the_guide_print_what_it_shows() {
     let (Some(python), Some(node)) = (python(), node()) else { return };
-    let guide = RunbookPage::text_of("../guides/python-and-javascript.md");
+    let guide = RunbookPage::text_of_sections("programs/clients.md", &["In Python and JavaScript"]);
     let block = |language: &str| {
         let (_before, rest) = guide.split_once(&format!("```{language}\n")).expect("is there");
         rest.split_once("```").expect("it ends").0

@@ -116,7 +116,7 @@ async fn a_healthy_cluster_passes_and_a_lost_node_is_reported_with_a_remedy() {
     diagnosed(&endpoints, "no_quorum", &advice).await;
     let report = commands.run(&words).await.expect_exit(FAILED).json();
     assert_status(&report, &["quorum"], "fail");
-    assert!(!report.to_string().contains("wiped-node.md"), "{report}");
+    assert!(!report.to_string().contains("#the-data-is-lost"), "{report}");
     for command in ["status", "health"] {
         until(&format!("the same headline from {command}"), async || {
             let done = commands.run(&[command, "--endpoints", &url]).await;
@@ -146,6 +146,16 @@ async fn a_cluster_that_cannot_be_reached_is_a_finding() {
     let [status, check, node, found, remedy] = columns[..] else { panic!("{columns:?}") };
     assert_eq!((status, check, node), ("fail", "reach", &url[..]));
     assert!(found.contains("does not answer") && remedy.contains("start the node"));
+}
+
+#[tokio::test]
+async fn a_missing_directory_is_not_taken_for_a_damaged_one() {
+    let commands = CommandLine::new(PROGRAM);
+    let missing = commands.directory().join("missing").display().to_string();
+    let checked = commands.run(&["doctor", "--data-dir", &missing, "-o", "json"]).await;
+    let report = checked.expect_exit(FAILED).json();
+    let remedy = &of_check(&report, "directory")[0]["remedy"];
+    assert!(remedy.as_str().is_some_and(|remedy| remedy.contains("lost-node.md")), "{report}");
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use mainstay_tests::{Client, Process, RunbookRunner, find_program, free_port, or
 use super::sites::sites;
 
 /// The first letter of each site's servers in the manual, and the node that stands for them.
-const SITES: [(char, &str); 2] = [('a', "n1"), ('b', "n2")];
+const SITES: [(char, &str); 2] = [('n', "n1"), ('b', "n2")];
 
 struct Haproxy {
     process: Process,
@@ -80,7 +80,7 @@ impl Haproxy {
 #[ignore = "second tier"]
 async fn haproxy_follows_the_primary_as_the_manual_configures_it_and_with_its_default_method() {
     let Some(program) = or_skip(find_program("HAPROXY", "haproxy")) else { return };
-    let manual = include_str!("../../../../docs/guides/sites.md");
+    let manual = include_str!("../../../../docs/operate/second-site.md");
     let (_before, rest) =
         manual.split_once("```haproxy\n").expect("the manual has a configuration");
     let (section, _after) = rest.split_once("```").expect("it ends");

@@ -102,7 +102,7 @@ async fn the_primary_takes_writes_without_its_witness_or_its_archive() {
     runner.start("n3");
     runner.succeeds("mainstay dr switchover --dry-run").await;
     take_the_archive_away(&runner).await;
-    diagnosed(&both, "archive_away", &["do not force", "sites-without-archive.md"]).await;
+    diagnosed(&both, "archive_away", &["do not force", "archive-unreachable.md"]).await;
     runner.succeeds("ln -sfT archive.moved /var/lib/mainstay/archive").await;
     runner.succeeds("mainstay dr switchover --dry-run").await;
     runner.succeeds("mainstay get late --consistency stale --endpoints 10.0.0.2:2379").await;

@@ -19,7 +19,7 @@ async fn the_guide_to_clients_reaches_one_key_with_the_shell_with_curl_and_with_
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
     runner.install("etcdctl", &etcdctl);
     start_cluster(&mut runner).await;
-    let mut guide = GuideReader::open("client.md");
+    let mut guide = GuideReader::open("programs/clients.md");
     guide.run_and_see(&mut runner, "mainstay put", &["revision 2"]).await;
     let response = [r#"{"revision":"3","created":false}"#];
     let writes = guide.run_and_see(&mut runner, "Idempotency-Key", &response).await;
@@ -46,7 +46,8 @@ async fn the_guide_to_migration_moves_the_keys_of_a_running_etcd_and_takes_them_
     etcd.put_once("early", "1").await;
     let node = runner.client("n1");
 
-    let mut guide = GuideReader::open("migration.md");
+    let mut guide =
+        GuideReader::open_sections("operate/etcd.md", &["Importing into a new cluster"]);
     guide.run_and_see(&mut runner, "--dry-run", &["everything fits"]).await;
     node.get("early").until_available().await.expect_status(404);
 

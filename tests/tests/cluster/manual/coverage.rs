@@ -1,48 +1,38 @@
 //! Checks that no block of commands is added to a guide without a test that runs it.
 
-use std::fs;
-
-use mainstay_tests::RunbookPage;
+use mainstay_tests::{RunbookPage, pages};
 
 /// Each guide with commands, and the number of its blocks that tests run. The tests are in `manual`,
 /// unless a comment says otherwise.
-const TESTED: [(&str, usize); 22] = [
-    ("backup.md", 3),
-    ("client.md", 3),
-    ("curl.md", 23),
-    ("encrypted-backups.md", 3),
-    ("integrity.md", 1),
-    ("locks.md", 7),
-    ("membership.md", 6),
-    ("migration.md", 4),
-    ("operations.md", 5),
-    // The tests of the runbook build their clusters with these two guides.
-    ("production-sites.md", 5),
-    ("production.md", 4),
-    ("read-only.md", 2),
-    ("reliability.md", 5),
-    // `tests/kubernetes/scenarios/guide.py` follows this guide.
-    ("replacing-etcd.md", 13),
-    ("restore.md", 6),
-    ("security.md", 4),
-    ("sharing.md", 9),
+const TESTED: [(&str, usize); 15] = [
+    ("operate/archive.md", 7),
+    ("operate/curl.md", 22),
+    // `tests/kubernetes/scenarios/guide.py` runs the blocks that replace etcd in place.
+    ("operate/etcd.md", 17),
+    // The tests of the runbook run the restarts.
+    ("operate/members.md", 10),
+    ("operate/monitoring.md", 9),
+    // The tests of the runbook build their clusters with this guide and the next.
+    ("operate/production.md", 3),
+    ("operate/second-site.md", 5),
+    // The tests of the runbook secure a running cluster.
+    ("operate/security.md", 17),
+    ("operate/sharing.md", 6),
+    ("programs/clients.md", 3),
+    ("programs/keys.md", 8),
+    ("programs/locks.md", 7),
     // The tests of `chaos` run five blocks, and the long run plays the scenario of the other two.
-    ("simulating-failures.md", 7),
-    ("sites.md", 12),
-    ("tracing.md", 1),
-    ("transactions-and-watches.md", 8),
-    ("users.md", 7),
+    ("programs/simulating-failures.md", 7),
+    ("start/cluster.md", 1),
+    // The tests of `chaos` run the last two blocks.
+    ("start/tutorial.md", 11),
 ];
 
-/// The file name and the text of each guide, sorted by name.
+/// The path and the text of each guide.
 fn guides() -> Vec<(String, String)> {
-    let entries = fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guides"));
-    let entries = entries.expect("there are guides").map(|entry| entry.expect("is listed"));
-    let mut names: Vec<_> = entries.filter_map(|it| it.file_name().into_string().ok()).collect();
-    names.retain(|name| name.ends_with(".md"));
-    names.sort();
-    let text = |name: &str| RunbookPage::text_of(&format!("../guides/{name}"));
-    names.into_iter().map(|name| (name.clone(), text(&name))).collect()
+    let paths = |part| pages(part).into_iter().map(move |name| format!("{part}/{name}"));
+    let paths = ["start", "programs", "operate"].into_iter().flat_map(paths);
+    paths.map(|path| (path.clone(), RunbookPage::text_of(&path))).collect()
 }
 
 /// Whether a line opens a block of commands, even in a form that [`RunbookPage`] does not read.

@@ -1,4 +1,4 @@
-//! Follows the guide to members: nodes are added, replaced, removed and moved.
+//! Follows the guide to members: nodes are added, removed and moved.
 
 use std::fs;
 
@@ -29,7 +29,7 @@ async fn assert_has_the_data(address: &str) {
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn the_guide_to_members_adds_replaces_removes_and_moves_nodes_without_losing_data() {
+async fn the_guide_to_members_adds_removes_and_moves_nodes_without_losing_data() {
     let Some(etcdctl) = or_skip(find_program("ETCDCTL", "etcdctl")) else { return };
     let mut runner = RunbookRunner::three(PROGRAM, "").await;
     runner.install("etcdctl", &etcdctl);
@@ -40,20 +40,14 @@ async fn the_guide_to_members_adds_replaces_removes_and_moves_nodes_without_losi
     // The default of ten seconds before a promotion would make the test too long.
     client.configure(r#"{"learner_stable_ms":"100"}"#).await;
     client.put("kept", "yes").until_available().await.expect_status(200);
-    let mut guide = GuideReader::open("membership.md");
+    let mut guide = GuideReader::open_sections(
+        "operate/members.md",
+        &["Adding a node", "Removing a node", "Moving a node"],
+    );
 
     guide.run(&mut runner, "serve --name n4").await;
     voter_among(&runner, "n4", 4).await;
     assert_has_the_data(&fourth).await;
-
-    let lost = voter_among(&runner, "n3", 4).await;
-    runner.kill("n3").await;
-    guide.run(&mut runner, "n3.lost").await;
-    runner
-        .succeeds(&format!("mainstay member list > list; ! grep {} list", member_id(&lost)))
-        .await;
-    let replaced = voter_among(&runner, "n3", 4).await;
-    assert_has_the_data(&runner.replaced("10.0.0.3:2379")).await;
 
     wait_for_output(&runner, "mainstay member remove n4 --dry-run", "1 before, 1 after").await;
     let effect = ["would be removed; failures tolerated: 1 before, 1 after"];
@@ -62,10 +56,11 @@ async fn the_guide_to_members_adds_replaces_removes_and_moves_nodes_without_losi
     runner.succeeds("mainstay member remove n4").await;
     assert_eq!(runner.exit_code("n4").await, 0);
 
+    let before_move = voter_among(&runner, "n3", 3).await;
     runner.stop("n3").await;
     guide.run(&mut runner, "10.0.1.3").await;
     wait_for_output(&runner, "mainstay member list", &moved_peer).await;
-    assert_eq!(member_id(&voter_among(&runner, "n3", 3).await), member_id(&replaced));
+    assert_eq!(member_id(&voter_among(&runner, "n3", 3).await), member_id(&before_move));
     assert_has_the_data(&moved).await;
 
     fs::remove_dir_all(runner.data_dir("n4")).expect("is removed");

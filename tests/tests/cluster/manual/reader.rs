@@ -16,8 +16,17 @@ pub(super) struct GuideReader {
 }
 
 impl GuideReader {
+    /// Opens the page at the path `name` below `docs/`.
     pub(super) fn open(name: &str) -> Self {
-        let text = RunbookPage::text_of(&format!("../guides/{name}"));
+        Self::of_text(name, RunbookPage::text_of(name))
+    }
+
+    /// Opens only the sections of that page with these headings.
+    pub(super) fn open_sections(name: &str, headings: &[&str]) -> Self {
+        Self::of_text(name, RunbookPage::text_of_sections(name, headings))
+    }
+
+    fn of_text(name: &str, text: String) -> Self {
         Self { left: RunbookPage::parse(name, &text), text }
     }
 

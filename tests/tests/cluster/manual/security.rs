@@ -12,13 +12,12 @@ use crate::PROGRAM;
 async fn the_guide_to_tls_serves_three_kinds_of_clients_and_locks_out_a_revoked_certificate() {
     let Some(_curl) = or_skip(find_curl()) else { return };
     let Some(etcdctl) = or_skip(find_program("ETCDCTL", "etcdctl")) else { return };
-    let mut guide = GuideReader::open("security.md");
+    let mut guide = GuideReader::open_sections("operate/security.md", &["TLS"]);
     try_tls_on_one_machine(&mut guide, &etcdctl).await;
 
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
-    let certificates = ["tls/n1.crt for 10.0.0.1, n1.example.com", "tls/alice.crt for the user"];
-    guide.run_and_see(&mut runner, "tls init", &certificates).await;
-    guide.run_and_see(&mut runner, "tls revoke", &["tls/revoked.pem revokes 1"]).await;
+    guide.run(&mut runner, "tls init").await;
+    guide.run(&mut runner, "tls revoke").await;
     runner.run("cp -r tls /etc/mainstay").await.expect_exit(0);
     for name in NODES {
         runner.set_options(name, &guide.block("toml", "peer_cert_file").replace("n1", name));
@@ -52,11 +51,11 @@ async fn the_guide_to_users_confines_a_user_to_her_keys_and_takes_her_access_awa
     let mut runner = RunbookRunner::before_the_first_start(PROGRAM).await;
     runner.install("etcdctl", &etcdctl);
     runner.replace("127.0.0.1:2379", &runner.replaced("10.0.0.1:2379"));
-    let mut guide = GuideReader::open("users.md");
+    let mut guide = GuideReader::open_sections("operate/security.md", &["Users and roles"]);
     guide.configure_all_nodes(&runner, "audit_log");
     start_cluster(&mut runner).await;
 
-    guide.run_and_see(&mut runner, "auth enable", &["done, auth revision 3"]).await;
+    guide.run(&mut runner, "auth enable").await;
     let anonymous = runner.run("mainstay put app/greeting hello --timeout 1m").await;
     guide.assert_shown(&anonymous.expect_exit(1).stderr, "this cluster needs a user");
     guide.run(&mut runner, "export MAINSTAY_USER").await;

@@ -7,7 +7,7 @@ use mainstay_tests::{Client, Cluster, until};
 use crate::PROGRAM;
 
 #[tokio::test]
-async fn every_metric_is_documented_with_its_normal_values() {
+async fn every_metric_is_documented() {
     let cluster = Cluster::one(PROGRAM).await;
     let page = cluster[0].client().request("GET", "/metrics").response().await;
     let page = page.expect_status(200).text();
@@ -19,7 +19,7 @@ async fn every_metric_is_documented_with_its_normal_values() {
     assert!(families.len() > 40, "{families:?}");
     let documented = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
     let documented = fs::read_to_string(documented).expect("it is there");
-    let rows: Vec<_> = documented.lines().filter(|line| line.starts_with("| `")).collect();
+    let rows: Vec<_> = documented.lines().filter(|line| line.starts_with("- `")).collect();
     for family in families {
         let names =
             [format!("`{family}`"), format!("`{family}_total`"), format!("`{family}_info`")];

@@ -11,7 +11,8 @@ pub(super) const SITE_B: [&str; 3] = ["b1", "b2", "b3"];
 pub(super) const WITNESS: [&str; 3] = ["w1", "w2", "w3"];
 
 /// Adds the user of the runbook's examples, which the guide leaves to the reader.
-const ADD_APPLICATION: &str = "echo secret > shop.password; mainstay role add shop
+const ADD_APPLICATION: &str = "export MAINSTAY_TIMEOUT=1m
+    echo secret > shop.password; mainstay role add shop
     mainstay role grant-permission shop readwrite shop/ --prefix
     mainstay user add shop < shop.password; mainstay user grant-role shop shop";
 
@@ -30,7 +31,7 @@ pub(super) async fn production() -> Option<(RunbookRunner, WriteHistory)> {
 pub(super) async fn two_sites() -> Option<(RunbookRunner, WriteHistory)> {
     let mut runner = follow_production_guide().await?;
     let history = write_some(&runner, SITE_A).await;
-    runner.follow(&RunbookPage::read("../guides/production-sites.md")).await;
+    runner.follow(&RunbookPage::read("operate/second-site.md")).await;
     runner.succeeds("mainstay dr switchover --dry-run").await;
     Some((runner, history))
 }
@@ -38,8 +39,8 @@ pub(super) async fn two_sites() -> Option<(RunbookRunner, WriteHistory)> {
 async fn follow_production_guide() -> Option<RunbookRunner> {
     or_skip(find_curl())?;
     let mut runner = or_skip(RunbookRunner::with_empty_machines(PROGRAM).await)?;
-    runner.follow(&guide("production.md")).await;
-    runner.follow(&RunbookPage::read("README.md")).await;
+    runner.follow(&guide("operate/production.md")).await;
+    runner.follow(&RunbookPage::read("runbook/README.md")).await;
     runner.keep_exports();
     runner.run(ADD_APPLICATION).await.expect_exit(0);
     assert_eq!(runner.run("mainstay get shop/stock").await.stdout, "9\n");

@@ -35,8 +35,8 @@ fn the_guides_need_few_commands() {
             .map(|step| step.commands.len() * if step.each { machines } else { 1 })
             .sum::<usize>()
     };
-    assert!(count("production.md", 3) <= 15);
-    assert!(count("production-sites.md", 1) <= 10);
+    assert!(count("operate/production.md", 3) <= 15);
+    assert!(count("operate/second-site.md", 1) <= 10);
 }
 
 #[tokio::test]
@@ -46,7 +46,7 @@ async fn a_founder_serves_nobody_but_root_before_its_cluster_exists() {
     let Some(mut runner) = or_skip(RunbookRunner::with_empty_machines(PROGRAM).await) else {
         return;
     };
-    let mut first_step = guide("production.md");
+    let mut first_step = guide("operate/production.md");
     first_step.steps.truncate(1);
     runner.follow(&first_step).await;
     runner.succeeds("install -D -g mainstay -m 640 -t /etc/mainstay n1/*").await;
@@ -64,7 +64,7 @@ async fn a_node_that_requires_users_serves_no_anonymous_read_while_authenticatio
     let Some(mut runner) = or_skip(RunbookRunner::with_empty_machines(PROGRAM).await) else {
         return;
     };
-    let mut guide = guide("production.md");
+    let mut guide = guide("operate/production.md");
     guide.steps.truncate(2);
     let start = guide.steps.split_off(1);
     runner.follow(&guide).await;

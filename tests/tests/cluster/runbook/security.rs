@@ -9,7 +9,7 @@ use mainstay_world::RealNet;
 
 use super::{
     deployment::{SITE_A, SOME, production},
-    page,
+    page, page_for,
 };
 use crate::{
     PROGRAM,
@@ -53,13 +53,16 @@ async fn an_open_cluster_gets_tls_and_users_while_it_runs() {
     runner.keep_exports();
     let without_tls = runner.client("n1");
     fs::write(runner.file("root.password"), "top\n").expect("is written");
-    runner.follow(&page("securing.md")).await;
+    runner.succeeds("mainstay health").await;
+    runner
+        .follow(&RunbookPage::read_section("operate/security.md", "Securing a running cluster"))
+        .await;
     without_tls.get("secured").response().await.expect_problem(400, "tls_required");
 }
 
 #[tokio::test]
 #[ignore = "second tier"]
-async fn the_authority_is_rotated_while_clients_write() {
+async fn certificates_are_renewed_and_the_authorities_are_replaced_while_clients_write() {
     let Some((mut runner, _history)) = production().await else { return };
     let file = |name| Some(runner.file("admin/tls").join(name));
     let files = Files {
@@ -73,7 +76,9 @@ async fn the_authority_is_rotated_while_clients_write() {
     let client = RustClient::new(Arc::new(net), patient_options(endpoints.into()));
     let programs = ClientLoad::start("rotation/", [client]);
     programs.write_more(1).await;
-    runner.follow(&page("rotating-authority.md")).await;
+    for case in ["Renew the certificates", "Replace the authorities"] {
+        runner.follow(&page_for("certificates.md", &[case])).await;
+    }
     programs.write_more(SOME).await;
     programs.stop().await;
 }

@@ -4,7 +4,7 @@ use mainstay_tests::{RunbookPage, RunbookRunner};
 
 use super::{
     deployment::{SITE_A, SITE_B, WITNESS, destroy, two_sites},
-    page, page_without,
+    page, page_for, page_without,
 };
 
 const STRICT_RULES: &str =
@@ -123,8 +123,7 @@ mod long_run {
         runner.succeeds("mainstay dr status | grep 'failover = paused'").await;
         runner.succeeds("mainstay dr resume").await;
 
-        let guide =
-            RunbookPage::text_of("../guides/production-sites.md").replace("10.0.3.", "10.0.4.");
+        let guide = RunbookPage::text_of("operate/second-site.md").replace("10.0.3.", "10.0.4.");
         runner.succeeds("mainstay config init --remove w1,w2,w3").await;
         let guide = ["1", "2", "3"]
             .iter()
@@ -146,15 +145,21 @@ mod long_run {
         let take_away = "cd /var/lib/mainstay && mv -T archive archive.moved && touch archive";
         runner.run(take_away).await.expect_exit(0);
         assert_ne!(runner.run("mainstay put first late").await.exit, 0, "it is not archived");
-        runner.follow(&page_without("sites-without-archive.md", &["systemctl"])).await;
+        runner
+            .succeeds("mainstay dr status | grep -e 'will not take over' -e 'cannot change roles'")
+            .await;
+        runner
+            .follow(&page_for("archive-unreachable.md", &["The archive can be brought back"]))
+            .await;
+        runner.succeeds("mainstay dr switchover --dry-run").await;
         runner.succeeds("mainstay put first late").await;
 
         runner.run("cd /var/lib/mainstay && rm archive && touch archive").await.expect_exit(0);
         runner.succeeds("mainstay dr pair set archive_ack=before").await;
         runner.succeeds("mainstay put second late").await;
         runner.succeeds("! mainstay backup status --endpoints https://10.0.0.1:2379").await;
-        runner.follow(&page_without("archive-unreachable.md", &["backup"])).await;
-        runner.follow(&page_without("sites-without-archive.md", &["archive.moved"])).await;
+        let cases = ["The archive is lost for good", "The standby uses another archive"];
+        runner.follow(&page_for("archive-unreachable.md", &cases)).await;
         runner
             .succeeds("mainstay get second --consistency stale --endpoints https://10.0.2.1:2379")
             .await;

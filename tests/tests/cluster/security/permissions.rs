@@ -1,9 +1,10 @@
 //! Tests authorization: four clients call every method of the etcd API and every operation of the
-//! native API, and the results are compared with the table in the documentation.
+//! native API, and the results are compared with `permissions/calls.toml`, from which the manual
+//! takes them.
 //!
-//! A call without a row in the table fails the test, and so does a row without a call.
+//! A call that the file lacks fails the test, and so does an entry without a call.
 
-use std::{collections::BTreeMap, path::Path};
+use std::collections::BTreeMap;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use http_body_util::{BodyExt as _, Full};
@@ -17,9 +18,6 @@ use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor, prost::Mes
 use serde_json::{Value, json};
 
 use crate::PROGRAM;
-
-/// The page with the table.
-const PAGE: &str = "../docs/reference/permissions.md";
 
 /// Lease ids whose keys belong to the limited user, and to somebody else.
 const LEASES: [(&str, u64); 2] = [("own", 11), ("foreign", 12)];
@@ -262,16 +260,19 @@ fn cells(refused: &[(Principal, bool, bool)]) -> String {
 
 /// The calls of the table in the documentation, with the cells of their rows.
 fn documented() -> BTreeMap<String, String> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
-    let page = std::fs::read_to_string(page).expect("the page is there");
-    let rows = page.lines().filter_map(|line| {
-        let (calls, cells) = line.strip_prefix("| `")?.split_once("` | ")?;
-        let cells = cells.strip_suffix(" |")?;
-        let is_row = cells.split(" | ").count() == EVERYBODY.len()
-            && cells.split(" | ").all(|cell| ["yes", "own", "no"].contains(&cell));
-        is_row.then(|| calls.split("`, `").map(|call| (call.to_owned(), cells.to_owned())))
+    let groups: BTreeMap<String, Vec<String>> =
+        toml::from_str(include_str!("permissions/calls.toml")).expect("is TOML");
+    let calls = groups.into_iter().flat_map(|(group, calls)| {
+        let cells = match group.as_str() {
+            "anyone" => "yes | yes | yes | yes",
+            "any user" => "no | no | yes | yes",
+            "permitted" => "no | no | own | yes",
+            "root" => "no | no | no | yes",
+            other => panic!("there is no group {other}"),
+        };
+        calls.into_iter().map(move |call| (call, cells.to_owned()))
     });
-    rows.flatten().collect()
+    calls.collect()
 }
 
 #[tokio::test]
@@ -318,5 +319,5 @@ async fn every_call_requires_the_documented_permissions() {
     let documented = documented();
     let missing: Vec<_> = found.iter().filter(|row| documented.get(row.0) != Some(row.1)).collect();
     let surplus: Vec<_> = documented.keys().filter(|call| !found.contains_key(*call)).collect();
-    assert!(found == documented, "{PAGE} lacks {missing:?}, and should not have {surplus:?}");
+    assert!(found == documented, "calls.toml lacks {missing:?}, and should not have {surplus:?}");
 }

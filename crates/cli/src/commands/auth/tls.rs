@@ -198,7 +198,7 @@ fn revoke(authority: &Authority, names: &[String], files: &[PathBuf]) -> anyhow:
         ensure!(
             !authority.has_certificate_of_predecessor(name)?,
             "{name:?} has a certificate of another authority in ca.crt, which would still be accepted, so \
-             nothing was revoked. Finish replacing the authority, as docs/runbook/rotating-authority.md \
+             nothing was revoked. Finish replacing the authority, as docs/runbook/certificates.md \
              says, and then run this command again; or revoke single certificates by their files"
         );
         let of_name = authority.issued_for(name)?;

@@ -27,8 +27,8 @@ use crate::{
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Exit code 1 says that something failed. docs/reference/monitoring.md has the \
-    thresholds, and docs/runbook/\nwhat to do, step by step."
+    after_help = "Exit code 1 says that something failed. docs/reference/conditions.md has the \
+    thresholds."
 )]
 pub(crate) struct DoctorArguments {
     /// Check the data directory of a stopped node instead; it is only read

@@ -9,6 +9,10 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Exit codes: 1 the node cannot take over, 3 an election chose another node, \
+    5 the result is unknown."
+)]
 pub(crate) struct LeaderArguments {
     #[command(subcommand)]
     command: LeaderCommand,

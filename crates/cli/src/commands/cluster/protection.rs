@@ -18,7 +18,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "docs/reference/limits.md has the settings.")]
+#[command(after_help = "docs/operate/sharing.md has the settings.")]
 pub(crate) struct ProtectionArguments {
     /// Settings to change, as in client_rate=1000; the value default resets one
     #[arg(value_name = "KEY=VALUE", value_parser = setting)]

@@ -17,7 +17,7 @@ const SCRUB_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Debug, Args)]
 #[command(after_help = "Exit code 1 says that something is damaged or was not verified. \
-    docs/guides/integrity.md\nhas the details.")]
+    docs/start/cluster.md\nhas the details.")]
 pub(crate) struct ScrubArguments {
     /// Only this member [default: all]
     #[arg(value_name = "NAME")]

@@ -14,7 +14,7 @@ use crate::{
 };
 
 #[derive(Debug, Args)]
-#[command(after_help = "docs/reference/configuration.md explains the settings.")]
+#[command(after_help = "docs/operate/members.md#cluster-settings explains the settings.")]
 pub(crate) struct SettingsArguments {
     /// Settings to change, as in quota_bytes=4GiB, compaction_age_ms=1h or autopilot=false
     #[arg(value_name = "KEY=VALUE", value_parser = parse_assignment)]

@@ -36,6 +36,8 @@ use crate::{
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Args)]
+#[command(after_help = "In a pipe, the output has all details, and ends with one line for each \
+    condition: its severity,\nstate, description and advice. docs/reference/conditions.md lists the states.")]
 pub(crate) struct StatusArguments {
     /// On a terminal, also show ids, revisions, round trips, disks, and what each member has verified
     #[arg(short, long, env = "MAINSTAY_VERBOSE")]

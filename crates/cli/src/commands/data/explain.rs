@@ -29,6 +29,11 @@ const VALUE_WIDTH: usize = 72;
 const LEASE_EXPIRY: &str = "mainstay:system";
 
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Only root sees the authors, and may use --prefix. A node remembers the authors \
+    of at least 65,000\nrevisions, but none from before the snapshot that it started from; the audit log \
+    is the lasting\nrecord. The exit code is 3 if the key does not exist now."
+)]
 pub(crate) struct ExplainArguments {
     /// The key, or with --prefix the beginning of the keys
     key: String,

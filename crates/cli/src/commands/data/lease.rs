@@ -28,6 +28,10 @@ const RENEWALS: u32 = 3;
 const REVOCATION_CALLS_MAX: u32 = 200;
 
 #[derive(Debug, Args)]
+#[command(
+    after_help = "Lease ids are printed in decimal. You can also give the 16 hexadecimal digits \
+    that etcdctl prints,\nor a hexadecimal number after 0x."
+)]
 pub(crate) struct LeaseArguments {
     #[command(subcommand)]
     command: LeaseCommand,

@@ -46,7 +46,8 @@ const GRACE_DIVISOR: u32 = 10;
 #[command(
     after_help = "The command finds its fencing token in MAINSTAY_FENCING_TOKEN and the key of \
     the lock in\nMAINSTAY_LOCK_KEY. The exit code is that of the command; 3 if the lock is taken, 4 if \
-    it was lost."
+    it was lost.\n--list prints one line for each holder: name, limit, token, lease, value, waiters, \
+    blocking key, user."
 )]
 pub(crate) struct LockArguments {
     /// The name of the lock

@@ -17,6 +17,11 @@ const KEY_WIDTH: usize = 32;
 const VALUE_WIDTH: usize = 44;
 
 #[derive(Debug, Args)]
+#[command(
+    after_help = "In a pipe, each line has the revision, put or delete, the key and the value, \
+    separated by tabs.\nIf its node fails, the watch continues at another one. The exit code is 1 if its \
+    revision is\ncompacted, and 4 if no node serves it for a minute; both errors say where to resume."
+)]
 pub(crate) struct WatchArguments {
     /// The key, or with --prefix the beginning of the keys ('' for all keys)
     key: String,

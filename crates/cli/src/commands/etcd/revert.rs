@@ -37,7 +37,7 @@ const SNAPSHOT: &str = "snapshot.db";
 
 #[derive(Debug, Args)]
 #[command(after_help = "Stop Mainstay on all members, run this on each, and start etcd with its \
-    flags. Nothing is deleted.\ndocs/guides/replacing-etcd.md has the whole procedure.")]
+    flags. Nothing is deleted.\ndocs/operate/etcd.md has the whole procedure.")]
 pub(crate) struct RevertEtcdArguments {
     /// The data directory of the stopped node
     #[arg(long, env = "MAINSTAY_DATA_DIR", value_name = "DIR")]

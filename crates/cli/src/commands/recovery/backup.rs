@@ -36,7 +36,7 @@ const FIRST_BASE_POLL: Duration = Duration::from_millis(250);
 #[derive(Debug, Args)]
 #[command(
     after_help = "`mainstay restore` brings a whole cluster back, `mainstay restore-keys` some \
-    keys.\ndocs/guides/backup.md describes the archive."
+    keys.\ndocs/operate/archive.md describes the archive."
 )]
 pub(crate) struct BackupArguments {
     #[command(subcommand)]
@@ -47,11 +47,11 @@ pub(crate) struct BackupArguments {
 enum BackupCommand {
     /// Show which points in time can be restored, and how far the archive lags behind
     Status,
-    /// List the base backups in the archive
+    /// List the full copies (base backups) in the archive
     List(ArchiveArguments),
-    /// Write a new base backup to the archive, which speeds up later restores
+    /// Write a new full copy to the archive, which speeds up later restores
     Now,
-    /// Replay the whole archive and verify its checksums
+    /// Replay all that the current cluster has archived, and verify its checksums
     Verify(ArchiveArguments),
     /// Show the writes of a former primary site that were lost in a failover
     LostWrites(ArchiveArguments),

@@ -32,7 +32,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Name nodes of both sites as endpoints. docs/guides/sites.md describes the setup."
+    after_help = "Name nodes of both sites as endpoints. docs/operate/second-site.md describes the setup."
 )]
 pub(crate) struct DrArguments {
     #[command(subcommand)]

@@ -33,7 +33,7 @@ use crate::{
 #[command(
     after_help = "The cluster of --endpoints must be empty. While the import lasts it refuses \
     writes; when it was\ninterrupted, the same command goes on with it. Without --follow, it fails \
-    if etcd is\nwritten meanwhile. docs/guides/migration.md has the whole \
+    if etcd is\nwritten meanwhile. docs/operate/etcd.md#importing-into-a-new-cluster has the whole \
     procedure."
 )]
 pub(crate) struct ImportEtcdArguments {

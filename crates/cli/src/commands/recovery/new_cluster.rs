@@ -155,13 +155,10 @@ pub(super) const FINISHED_BEFORE: &str = "An earlier restore or recovery has fin
 /// A description of the new cluster.
 fn new_cluster(plan: &NewClusterPlan, destination: &Destination) -> String {
     let replaced = match destination {
-        Destination::InPlace(path) => {
-            format!(
-                "\nThe node's earlier files are kept in {}.",
-                path.join("before-forced-N").display()
-            )
+        Destination::InPlace(_) => {
+            "\nThe node's earlier files are kept there, in the newest directory before-forced-*."
         }
-        Destination::NewDirectory(_) => String::new(),
+        Destination::NewDirectory(_) => "",
     };
     format!(
         "The new cluster: {} as of revision {}, in epoch {}, with a new id and one node, in\n  {}\n\

@@ -34,7 +34,7 @@ use crate::{
 #[derive(Debug, Args)]
 #[command(
     after_help = "The archive stays as it is, and so does the old cluster unless --config names one \
-    of its nodes.\nThen start the new node and let others join it.\ndocs/guides/restore.md explains what happens to revisions, leases and sessions."
+    of its nodes.\nThen start the new node and let others join it.\ndocs/runbook/restored-cluster.md has the whole procedure."
 )]
 pub(crate) struct RestoreArguments {
     /// The archive, by its URL or directory, or a file of `mainstay` or `etcdctl snapshot save`

@@ -30,9 +30,8 @@ impl SiteRules<'_> {
             } else if sites.iter().any(Site::waits_for_archive) {
                 "The primary acknowledges only archived writes, and refuses writes if this lasts."
             } else {
-                "New writes are not backed up; the nodes keep their log for that meanwhile."
+                "New writes are not archived; the nodes keep their log for that meanwhile."
             });
-        let mut page = "runbook/archive-unreachable.md";
         if sites.iter().any(|site| site.role != SiteRole::Single) {
             condition = condition.with(if primary_yields(self.deployment) {
                 "The standby can use the archive, and has every acknowledged write."
@@ -41,9 +40,8 @@ impl SiteRules<'_> {
             } else {
                 "The standby falls behind; do not force a failover."
             });
-            page = "runbook/sites-without-archive.md";
         }
         let advice = format!("Bring {} back: the nodes catch up by themselves.", archive.location);
-        Some(condition.advise(advice, "mainstay backup status", page))
+        Some(condition.advise(advice, "mainstay backup status", "runbook/archive-unreachable.md"))
     }
 }

@@ -189,7 +189,7 @@ impl SiteRules<'_> {
                 .at(standby)
                 .with("The primary has not confirmed yet that it follows.");
             let advice = "Check again in a few seconds.";
-            return Some(condition.advise(advice, SITE_STATUS, "guides/sites.md"));
+            return Some(condition.advise(advice, SITE_STATUS, "operate/second-site.md"));
         }
         let age = standby.and_then(|site| Some((site.label(), site.report_age_ms?)));
         let age = age.map(|(label, ms)| {
@@ -205,7 +205,7 @@ impl SiteRules<'_> {
         } else {
             "Start the nodes of the standby: it catches up by itself."
         };
-        Some(condition.advise(advice, SITE_STATUS, "guides/sites.md"))
+        Some(condition.advise(advice, SITE_STATUS, "operate/second-site.md"))
     }
 }
 

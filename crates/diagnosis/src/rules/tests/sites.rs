@@ -111,7 +111,7 @@ fn an_archive_that_is_away_explains_the_alarms_of_both_sites() {
         raising(site("b", "standby", |_| {}), &[(FactKind::SiteError, "cannot list"), unarchived]);
     let views = changed([primary, standby].concat(), away);
     let found = only(&model(&views, &[]), Severity::Warning, headline);
-    assert_says(&found, &["do not force a failover", "sites-without-archive.md"]);
+    assert_says(&found, &["do not force a failover", "archive-unreachable.md"]);
 }
 
 /// The views of a site that cannot use the archive, and refuses writes for that.

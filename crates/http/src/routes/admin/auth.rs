@@ -121,7 +121,14 @@ pub(super) fn routes() -> ApiRouter {
         .route("/roles/{name}", role)
         .route(
             "/roles/{name}/limits",
-            [repeatable(put(limit_role, "limitRole", "Changes limits of a role").or(&[409]))],
+            [repeatable(
+                put(
+                    limit_role,
+                    "limitRole",
+                    "Changes a role's limits on space, requests, watches and leases",
+                )
+                .or(&[409]),
+            )],
         )
         .route("/roles/{name}/permissions", permissions.map(|it| repeatable(it.with_force())))
 }

@@ -9,64 +9,75 @@ option_group! {
     /// The options from one source. `None` means that the source does not set the option.
     #[command(next_help_heading = "Security")]
     pub struct SecurityOptions {
-        /// Further names under which this node may be used, and whose pages may write to it
+        /// Further host names under which browsers may use this node
         ///
-        /// Each with a port or without; `*` for all. See docs/guides/security.md#web-pages.
+        /// Each with a port or without; `*` for all. Pages of these hosts may also write. See
+        /// docs/operate/security.md#web-pages.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
         pub allowed_hosts: Option<Vec<String>>,
-        /// The only hosts that requests in plain text may name, except gRPC [default: every host]
+        /// The only host names that HTTP requests without TLS may use [default: every host]
         ///
-        /// Without ports. See docs/guides/security.md#web-pages.
+        /// Without ports. As in etcd, gRPC is not checked.
         #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
         pub host_whitelist: Option<Vec<String>>,
         /// The origins whose pages may use the JSON gateway, probes and metrics (CORS)
         ///
-        /// Each as `https://ui.example:8443`. See docs/guides/security.md#web-pages.
+        /// Each as `https://ui.example:8443`. See docs/operate/security.md#web-pages.
         #[arg(long, value_name = "ORIGIN,...", value_delimiter = ',')]
         pub cors_origins: Option<Vec<String>>,
         /// Who may read `/metrics` once authentication is enabled: `all` or `users` [default: all]
         #[arg(long, value_name = "WHO")]
         pub metrics_access: Option<MetricsAccess>,
-        /// Also serve probes and metrics here, in plain text; a port alone is one of 127.0.0.1
+        /// A second address that serves only probes and metrics, without TLS
         ///
-        /// See docs/guides/operations.md#a-port-for-probes-and-metrics.
+        /// A port alone means that port of 127.0.0.1. It accepts no login, so with `metrics_access
+        /// = users` it serves no metrics. See docs/operate/monitoring.md#probes.
         #[arg(long, value_name = "[HOST:]PORT")]
         pub metrics_addr: Option<String>,
         /// Who may call etcd's `MemberList` once authentication is enabled: `users` or `all`
         /// [default: users]
         ///
-        /// Some clients call it before they log in. See docs/guides/security.md#who-may-call-what.
+        /// Some clients, such as Patroni up to 4.1.0, call it before they log in.
         #[arg(long, value_name = "WHO")]
         pub member_list_access: Option<String>,
         /// What the web console may do: `read` or `administer` [default: read]
         ///
-        /// With `read`, it shows only the dry run of a command. See docs/guides/console.md#administration.
+        /// With `read`, it shows only the dry run of a command. The option does not restrict the
+        /// API. See docs/operate/monitoring.md#the-console.
         #[arg(long, value_name = "WHAT")]
         pub console_access: Option<String>,
-        /// The tokens for logins: `simple` or `jwt,priv-key=FILE`, and their time to live
+        /// The kind of login tokens, `simple` or `jwt,priv-key=FILE`, and their time to live
         /// [default: simple,ttl=24h]
         ///
-        /// See docs/guides/security.md#tokens.
+        /// A JWT's private key is in PEM, and the same on all nodes; `sign-method` chooses among
+        /// EdDSA, ES256, ES384, and the RS and PS methods. Its claims are `username`, `revision`,
+        /// `exp` and `jti`. See docs/operate/security.md#passwords-and-tokens.
         #[arg(long, value_name = "KIND,...")]
         pub auth_token: Option<String>,
-        /// Serve nobody without a user, and enable authentication with the user `root` [default: false]
+        /// Whether the node serves only clients that log in, from its first request on [default:
+        /// false]
         ///
-        /// See docs/reference/permissions.md#users-from-the-first-request.
+        /// As the leader, it adds the user `root` and enables authentication, also after a restore.
+        /// `root` logs in by certificate, or with the password in `join_user_file`. The node
+        /// refuses `auth disable`.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub require_users: Option<bool>,
-        /// On a witness with `require_users`: the sites' `witness_user_file`, whose user is added with
-        /// `root`
+        /// For a witness with `require_users`, a file with the `NAME:PASSWORD` of the sites' user
+        ///
+        /// The witness adds that user. The sites have the same file as `witness_user_file`.
         #[arg(long, value_name = "FILE")]
         pub sites_user_file: Option<PathBuf>,
         /// Let a node join without a user, under the name in its peer certificate [default: false]
         ///
-        /// Only for peers that have an authority of their own. See docs/reference/tls.md#joining-by-certificate.
+        /// Peers must require TLS, and have an authority that signs for no client and for no other
+        /// cluster. To keep a machine out, revoke its peer certificate.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub join_by_peer_cert: Option<bool>,
         /// Whether a client's certificate logs in the user that it names [default: true]
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub client_cert_login: Option<bool>,
-        /// The certificate with which peers are dialled [default: that of peer_cert_file]
+        /// The certificate that this node presents when it connects to a peer [default: that of
+        /// peer_cert_file]
         #[arg(long, value_name = "FILE")]
         pub peer_client_cert_file: Option<PathBuf>,
         /// The private key of `peer_client_cert_file`
@@ -74,7 +85,7 @@ option_group! {
         pub peer_client_key_file: Option<PathBuf>,
         /// Accept only peers whose certificate has one of these common names
         ///
-        /// See docs/guides/security.md#restricting-peers-by-name.
+        /// Both ends check, so list the names of all nodes.
         #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
         pub peer_cert_allowed_cn: Option<Vec<String>>,
         /// Accept only peers whose certificate is for one of these hosts
@@ -86,9 +97,10 @@ option_group! {
         /// The highest version of TLS [default: TLS1.3]
         #[arg(long, value_name = "VERSION")]
         pub tls_max_version: Option<String>,
-        /// The cipher suites, by the names of IANA and Go [default: all that are supported]
+        /// The allowed cipher suites, by their IANA names [default: all that are supported]
         ///
-        /// See docs/guides/security.md#versions-and-cipher-suites.
+        /// Suites with CBC or without ECDHE are not supported. TLS 1.3 is restricted only if the
+        /// list has one of its suites.
         #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
         pub cipher_suites: Option<Vec<String>>,
         /// For clients.
@@ -108,10 +120,11 @@ option_group! {
         /// Whether to speak TLS with clients: `off`, `allow` (plain text, too) or `require`
         /// [default: require if there is a certificate]
         ///
-        /// See docs/guides/security.md#options-of-a-node.
+        /// While it is `allow`, an attacker on the network can keep connections unencrypted. See
+        /// docs/operate/security.md#options-of-a-node.
         #[arg(id = "tls_mode", long = "tls-mode", value_name = "MODE")]
         pub mode: Option<TlsMode>,
-        /// The certificate for clients, with its chain
+        /// The certificate that this node presents to clients, with its chain
         #[arg(long, value_name = "FILE")]
         pub cert_file: Option<PathBuf>,
         /// The private key of `cert_file`
@@ -125,7 +138,7 @@ option_group! {
         #[arg(id = "client_cert_auth", long = "client-cert-auth", value_name = "WHETHER")]
         #[arg(num_args = 0..=1, default_missing_value = "true")]
         pub cert_auth: Option<CertAuth>,
-        /// The client certificates that were revoked
+        /// A file with the lists of revoked client certificates
         #[arg(id = "client_crl_file", long = "client-crl-file", value_name = "FILE")]
         pub crl_file: Option<PathBuf>,
     }
@@ -139,7 +152,7 @@ pub(crate) struct PeerTlsFlags {
     /// certificate]
     #[arg(long, value_name = "MODE")]
     peer_tls_mode: Option<TlsMode>,
-    /// The certificate for peers, with its chain
+    /// The certificate that this node presents to peers, with its chain
     #[arg(long, value_name = "FILE")]
     peer_cert_file: Option<PathBuf>,
     /// The private key of `peer_cert_file`
@@ -151,7 +164,7 @@ pub(crate) struct PeerTlsFlags {
     /// Whether peers must present a certificate: `true`, `false` or `optional` [default: true]
     #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
     peer_client_cert_auth: Option<CertAuth>,
-    /// The peers' certificates that were revoked
+    /// A file with the lists of revoked peer certificates
     #[arg(long, value_name = "FILE")]
     peer_crl_file: Option<PathBuf>,
 }

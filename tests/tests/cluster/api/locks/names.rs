@@ -106,7 +106,7 @@ async fn the_holder_of_a_name_with_a_final_slash_excludes_both_spellings_and_eit
 /// Starts nginx in front of `node`: at `/mainstay/` as the manual says, and at `/normalising/` in
 /// the usual way, which changes paths.
 async fn start_nginx(program: &Path, directory: &Path, node: &str) -> (Process, String) {
-    let manual = include_str!("../../../../../docs/guides/console.md");
+    let manual = include_str!("../../../../../docs/operate/security.md");
     let (_before, rest) = manual.split_once("```nginx\n").expect("the manual has a configuration");
     let location = rest.split_once("```").expect("it ends").0.replace("http://10.0.0.1:2379", node);
     let (port, at) = (free_port(), directory.display());

@@ -11,7 +11,7 @@ use mainstay_tests::{cluster_permit, find_curl, find_program, or_skip, temporary
 
 use crate::PROGRAM;
 
-const GUIDE: &str = include_str!("../../../../../docs/guides/simulating-failures.md");
+const GUIDE: &str = include_str!("../../../../../docs/programs/simulating-failures.md");
 
 /// The block of the guide whose first line names this file.
 pub(super) fn file_of_the_guide(name: &str) -> &'static str {

@@ -109,7 +109,7 @@ fn writes(before: &Capacity, now: &Capacity) -> Result<ResourceUsage, UnknownUsa
         format!("{writes:.0} a second; the event loop has time for about {:.0}", writes / share)
     };
     let remedy = "spread clients over all members, limit the busiest with mainstay protection, or \
-                  use faster processors; see docs/runbook/tuning.md";
+                  use faster processors; see docs/runbook/slow-disk.md";
     Ok(ResourceUsage { resource: "writes", share, detail, remedy })
 }
 

@@ -23,6 +23,9 @@ pub(super) async fn check(data_dir: &Path) -> Vec<Finding> {
         Err(error) => {
             let remedy = if error.is_in_use() {
                 "stop the node first, or ask it: mainstay doctor --endpoints URL"
+            } else if matches!(data_dir.try_exists(), Ok(false)) {
+                "check the path, and that its disk is mounted; if the directory is lost, see \
+                 docs/runbook/lost-node.md#the-data-is-lost"
             } else {
                 "if it is damaged, delete nothing and start the node with repair = \"on\" while the \
                  other members run; docs/runbook/damaged-data.md"

@@ -66,7 +66,7 @@ pub(super) fn run(command: &KeyCommand, output: Output) -> anyhow::Result<()> {
         KeyCommand::New { file, accept_unencrypted, .. } => {
             show(&KeyFile::create(file, *accept_unencrypted)?.keys, output)?;
             let advice = "keep a copy of this file apart from the nodes and the archive: without it \
-                nothing can be restored. docs/guides/encrypted-backups.md says how a running cluster begins to use it";
+                nothing can be restored. docs/operate/archive.md#encryption says how a running cluster begins to use it";
             note(advice, output);
         }
         KeyCommand::Add { file } => {
