@@ -241,6 +241,24 @@ async fn a_node_that_has_lost_its_key_option_begins_no_new_archive_in_plain_text
 }
 
 #[tokio::test]
+#[ignore = "second tier"]
+async fn encryption_ends_only_while_the_nodes_can_still_read_their_archive() {
+    let commands = CommandLine::new(PROGRAM);
+    let (mut cluster, keys, id) = encrypting(&commands).await;
+    restart(&mut cluster, None).await;
+    let refused = commands.run(&["dr", "pair", "apply", "--endpoints", &cluster.endpoints()]).await;
+    assert_refused(&refused, FAILED, &[&id, "`clear`", "nothing was changed"]);
+
+    let lines = fs::read_to_string(&keys).expect("is text");
+    fs::write(&keys, format!("clear\n{lines}")).expect("is written");
+    restart(&mut cluster, Some(&keys)).await;
+    until_rule(cluster[0].client(), "archive_keys", serde_json::json!(["clear", id])).await;
+    cluster[0].client().put("later", SECRET).response().await.expect_status(200);
+    wait_until_archived(&cluster).await;
+    assert!(reveals_the_secret(&cluster.directory().join("archive")));
+}
+
+#[tokio::test]
 async fn a_saved_snapshot_is_private_and_with_a_key_encrypted_and_authenticated() {
     let commands = CommandLine::new(PROGRAM);
     let cluster = Cluster::one(PROGRAM).await;

@@ -8,11 +8,14 @@ use mainstay_consensus::ProposeError;
 use mainstay_kv::{ArchiveAck, FailoverMode, Pair, PairRules, PairWitness};
 use mainstay_world::{self as world, BoxFuture, Instant};
 
-use crate::sites::{
-    ENDPOINTS_MAX,
-    pair::{
-        CHANGE_TIMEOUT, PairHandle,
-        decision::{PairFacts, dissolve, next_rules},
+use crate::{
+    archive::lineage::ChainEnding,
+    sites::{
+        ENDPOINTS_MAX,
+        pair::{
+            CHANGE_TIMEOUT, PairHandle,
+            decision::{PairFacts, dissolve, next_rules},
+        },
     },
 };
 
@@ -135,10 +138,27 @@ impl PairHandle {
         if steps.is_empty() {
             return Err(refused("the voters agree on no option that differs from the rules"));
         }
+        if let Some(key) = stored.rules.key_in_use()
+            && rules.as_ref().is_some_and(|rules| rules.archive_keys().is_none())
+            && self.is_archive_unreadable().await
+        {
+            return Err(refused(format!(
+                "the archive cannot be continued without the key {key}; to end the encryption, give \
+                 the nodes a key file with the line `clear` before that key, or a new archive"
+            )));
+        }
         if !dry_run {
             self.store(stored, rules).await?;
         }
         Ok(steps)
+    }
+
+    /// Whether the newest segment of this cluster's archive exists, and cannot be read by this node.
+    async fn is_archive_unreadable(&self) -> bool {
+        let Some(sites) = &self.sites else { return false };
+        let Some(view) = sites.view() else { return false };
+        let ending = world::timeout(CHANGE_TIMEOUT, sites.archive(view.chain.id).ending()).await;
+        matches!(ending, Ok(Ok(ChainEnding::Unknown(_))))
     }
 
     async fn set(
