@@ -121,8 +121,8 @@ fn root_can_save_the_only_copy_after_the_node_has_stopped_serving_stale_reads() 
         })
         .await;
 
+        in_fast_time(mainstay_world::sleep(Duration::from_mins(3))).await;
         node.until("the node no longer trusts its permissions", async |node| {
-            in_fast_time(mainstay_world::sleep(Duration::from_secs(30))).await;
             let read = node.send("GET", "/v1/kv/a?consistency=stale", &root[..1], "").await;
             read.status == 503 && read.code() == "cut_off"
         })
