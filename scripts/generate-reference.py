@@ -129,7 +129,7 @@ def documented_names(file: str, start: str, row: str) -> list[str]:
 def conditions() -> Iterator[str]:
     yield section("States", documented_names("state.rs", "pub enum State {", r'\w+ = "(\w+)",'))
     introduction = (
-        "Conditions follow from *facts*, which each node finds out about itself. "
+        "Conditions are derived from *facts*: observations that each node makes about itself. "
         "`GET /v1/node/report` lists a node's facts. Each has one of these codes, and some have a "
         "`subject` that says what they are about.\n\n"
     )

@@ -65,7 +65,7 @@ pub(crate) enum Command {
     Txn(data::txn::TxnArguments),
     /// Print the changes of a key, or of all keys with a prefix
     Watch(data::watch::WatchArguments),
-    /// Show who changed a key or a prefix and when, and the key's lease and watchers
+    /// Show a key's lease and watchers, and who changed a key or prefix and when
     Explain(data::explain::ExplainArguments),
     /// Run a command while holding a lock
     Lock(data::lock::LockArguments),
@@ -131,7 +131,7 @@ pub(crate) enum Command {
     Tls(auth::tls::TlsArguments),
     /// Put load on a cluster and measure it
     Bench(dev::bench::BenchArguments),
-    /// Write the files of a secure cluster, or check the configuration of a node
+    /// Generate a cluster's configuration and certificates, or check a node's options
     Config(config::ConfigArguments),
     /// Print a shell completion script
     Completion(completion::CompletionArguments),

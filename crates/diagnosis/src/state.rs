@@ -48,11 +48,12 @@ named_enum! {
         /// A new cluster rejects writes, because another cluster already uses its site name or its
         /// archive.
         Fenced = "fenced",
-        /// A cluster lacks writes that it has archived, for example because its disks were rolled back.
+        /// The archive has writes that its cluster no longer has, for example because its disks
+        /// were rolled back.
         Forked = "forked",
         /// One member still has acknowledged writes that the rest of the cluster has lost.
         LostWrites = "lost_writes",
-        /// The stores of the voters differ, and no majority agrees.
+        /// The voters hold different data, and no majority of them holds the same.
         Disputed = "disputed",
         /// A member has stopped trying to repair its damage.
         RepairGivenUp = "repair_given_up",
@@ -76,13 +77,13 @@ named_enum! {
         ArchiveAway = "archive_away",
         /// The standby site is down, or no longer copies the primary's changes.
         StandbyLost = "standby_lost",
-        /// A site raises an alarm that no other condition explains.
+        /// `mainstay dr status` shows an alarm that no other condition covers.
         SiteAlarm = "site_alarm",
         /// A member is down.
         MemberDown = "member_down",
         /// A member is running, but has no contact with the leader or lags behind it.
         MemberCutOff = "member_cut_off",
-        /// The witness works, but some of its voters are down.
+        /// The witness cluster works, but some of its voters are down.
         WitnessDegraded = "witness_degraded",
         /// A new node is replacing a member.
         Replacing = "replacing",
@@ -106,13 +107,15 @@ named_enum! {
         ReadOnly = "read_only",
         /// A new member has not started yet, or has no vote yet.
         Joining = "joining",
-        /// No voter is in the preferred zone, or the nodes prefer different ones.
+        /// No voter is in the zone that is preferred for the leader, or the nodes disagree on that
+        /// zone.
         PreferredZone = "preferred_zone",
-        /// A member's options differ from the stored rules, or from those of the other members.
+        /// A member's options differ from the cluster's archive and failover rules, or from the
+        /// other members' options.
         OptionsDiffer = "options_differ",
         /// Nothing wrong was found, but a member or the other site could not be checked.
         Unknown = "unknown",
-        /// The nodes that were asked belong to a healthy standby that knows no address of its primary.
+        /// The endpoints belong to a healthy standby, which does not know its primary's address.
         Standby = "standby",
         /// Nothing is wrong.
         Healthy = "healthy",

@@ -68,8 +68,8 @@ table! {
     /// The node is not a member of any cluster.
     NotMember "not_member" => Rule::through(&[State::Founding, State::Outsider])
         .fails(Check::Member, Blocks::Everything);
-    /// A node in the `bootstrap` list does not respond. The fact's subject is its name, and the detail is
-    /// its peer address.
+    /// A node in the `bootstrap` list does not respond. The fact's `subject` is that node's name,
+    /// and its `detail` is the peer address.
     FounderMissing "founder_missing" => Rule::through(&[State::Founding]);
     /// The node is a learner, so it has no vote.
     Learner "learner" => Rule::through(&[State::Joining, State::Replacing])
@@ -77,8 +77,8 @@ table! {
     /// The node does not know of a leader that has a quorum.
     NoLeader "no_leader" => Rule::through(&[State::NoQuorum, State::MemberCutOff])
         .fails(Check::Leader, Blocks::Readiness);
-    /// The leader is in contact with a quorum, but it has committed nothing for several seconds, or
-    /// its links drop large messages. In the latter case, the fact's subject is `large`.
+    /// The leader reaches a quorum, but has committed nothing for several seconds. If the network
+    /// drops only large messages, the fact's subject is `large`.
     NotCommitting "not_committing" => Rule::through(&[State::NoQuorum])
         .fails(Check::Leader, Blocks::Readiness);
     /// The node is in contact with the leader, but gets no entries from it or cannot forward
@@ -90,7 +90,8 @@ table! {
     LogBehind "log_behind" => Rule::through(&[State::MemberCutOff, State::Joining])
         .fails(Check::Leader, Blocks::Readiness)
         .alerts("log_behind", CATCH_UP_HOLD);
-    /// The node takes no writes, because the data format in force is older than that of 0.1.4.
+    /// The node rejects writes, because the cluster's data format is older than that of Mainstay
+    /// 0.1.4.
     OldFormat "old_format" => Rule::own(OwnCondition {
         severity: Severity::Critical,
         headline: "refuses writes, because the data format in force is too old",
@@ -140,11 +141,11 @@ table! {
         .fails(Check::Storage, Blocks::Nothing);
     /// A member still has writes that the cluster has lost. The fact's subject is the member's name.
     LostWrites "lost_writes" => Rule::through(&[State::LostWrites]);
-    /// A member has asked to go offline for a repair, and its request was not rejected. The fact's
-    /// subject is the member's id.
+    /// A member has asked to go offline for a repair, and may be offline now. The fact's subject is
+    /// the member's id.
     AwayForRepair "away_for_repair" => Rule::through(&[State::Repairing]);
 
-    /// The disks of too many voters are nearly full.
+    /// So many voters have nearly full disks that writes are rejected.
     DiskReserve "disk_reserve" => Rule::through(&[State::Full])
         .fails(Check::Disk, Blocks::Writes)
         .alerts_read_only();
@@ -186,9 +187,9 @@ table! {
     ArchiveFailing "archive_failing" => Rule::through(&[State::ArchiveAway, State::Forked])
         .fails(Check::Archive, Blocks::Nothing)
         .alerts("archive_behind", HOLD);
-    /// The cluster lacks writes that it has archived.
+    /// The archive has writes that the cluster no longer has.
     Forked "forked" => SITE_ALARM;
-    /// The background task that manages the site's role failed at its last step.
+    /// The background task that makes the site a primary or a standby has just failed.
     SiteError "site_error" => SITE_ALARM;
     /// The last call to the witness has failed.
     WitnessAway "witness_away" => SITE_ALARM;
@@ -197,9 +198,11 @@ table! {
     /// The primary can reach neither the witness nor the archive, so it cannot prove that it is
     /// still the primary.
     RoleUnproven "role_unproven" => SITE_ALARM;
-    /// The primary has no permit from the witness, so each write waits until it is archived.
+    /// The witness has not confirmed recently that this site is the primary, so each write waits
+    /// until it is archived.
     NoPermit "no_permit" => SITE_ALARM;
-    /// Only the standby can use the archive, so the primary lets its permit expire.
+    /// The standby can reach the archive and the primary cannot, so the primary allows the standby
+    /// to take over.
     PrimaryYields "primary_yields" => SITE_ALARM;
     /// The two sites do not use the same archive.
     SeparateArchives "separate_archives" => SITE_ALARM;
@@ -208,17 +211,17 @@ table! {
     UnarchivedWrites "unarchived_writes" => SITE_ALARM;
     /// No standby has reported to the witness recently.
     NoStandby "no_standby" => SITE_ALARM;
-    /// The primary's permit has expired, so the standby is allowed to take over.
+    /// The primary's lease at the witness has expired, so the standby is allowed to take over.
     PermitExpired "permit_expired" => SITE_ALARM;
-    /// The standby is far behind, although the primary still reports to the witness.
+    /// The standby is far behind a primary that is still running.
     StandbyBehind "standby_behind" => SITE_ALARM;
     /// The primary has not reported to the witness recently.
     PrimaryUnreported "primary_unreported" => SITE_ALARM;
     /// The site cannot write to the archive.
     Unarchived "unarchived" => SITE_ALARM;
-    /// The nodes' options ask for safer archive or failover rules than the cluster has stored.
+    /// The archive or failover rules in effect are less safe than those in the nodes' options.
     Unprotected "unprotected" => SITE_ALARM;
-    /// The primary cannot compact the witness's history, which therefore keeps growing.
+    /// The primary cannot compact old revisions in the witness cluster, so they accumulate.
     WitnessGrows "witness_grows" => SITE_ALARM;
 
     /// A background task has failed recently. The fact's subject is its name.
@@ -254,8 +257,8 @@ table! {
     BreakerOpen "breaker_open" => Rule::remark().alerts("breaker_open", HOLD);
     /// Old versions of keys are filling the store, and nothing compacts them.
     HistoryGrows "history_grows" => Rule::remark();
-    /// A client has used up its share of the connections, the memory, the leases or the idempotency
-    /// keys, and is refused more. Other clients are served.
+    /// A client has reached its limit on connections, memory, leases or idempotency keys. Other
+    /// clients are served.
     ShareUsedUp "share_used_up" => Rule::own(OwnCondition {
         severity: Severity::Warning,
         headline: "refuses a client that has used up its share",

@@ -61,7 +61,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "what-is-not-there",
         "= 404 Not Found",
         r#"= 404 {"code":5,"message":"Not Found"}"#,
-        "was answered in plain text",
+        "Older versions of etcd answer in plain text",
     ),
     before(
         3,
@@ -69,7 +69,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "what-is-not-there",
         "= 405 Method Not Allowed",
         r#"= 501 {"code":12,"message":"Method Not Allowed"}"#,
-        "was answered in plain text",
+        "Older versions of etcd answer in plain text",
     ),
     before(
         3,
@@ -77,7 +77,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "a-name-that-no-enum-has",
         r#"= 400 {"code":3,"message":"unknown value \"SIDEWAYS\" for enum etcdserverpb.RangeRequest_SortOrder"}"#,
         r#"= 200 {"header":{"cluster_id":"there","member_id":"there","raft_term":"there","revision":"1000"}}"#,
-        "an unknown name of an enum was refused",
+        "Older versions of etcd reject them",
     ),
     between(
         (3, 5),
@@ -85,7 +85,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "a-name-that-no-enum-has",
         r#"= 400 {"code":3,"message":"unknown value \"\\\"SIDEWAYS\\\"\" for enum etcdserverpb.RangeRequest.SortOrder"}"#,
         r#"= 200 {"header":{"cluster_id":"there","member_id":"there","raft_term":"there","revision":"1000"}}"#,
-        "an unknown name of an enum was refused",
+        "Older versions of etcd reject them",
     ),
     before(
         3,
@@ -109,7 +109,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "hashes",
         "revision:1001,raft_term:1},hash:1,compact_revision:1000",
         "revision:1001,raft_term:1},hash:1,compact_revision:1000,hash_revision:1001",
-        "`hash_revision` is new in 3.6",
+        "`hash_revision`, which is new in 3.6",
     ),
     before(
         3,
@@ -117,7 +117,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "hashes",
         "compact_revision:1002",
         "compact_revision:1002,hash_revision:1002",
-        "`hash_revision` is new in 3.6",
+        "`hash_revision`, which is new in 3.6",
     ),
     before(
         3,
@@ -145,43 +145,43 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "bodies-that-are-no-json",
         "unexpected EOF",
         "EOF while parsing a value at line 1 column 7",
-        "the text is our own",
+        "the message differs",
     ),
     always(
         "bodies-that-are-no-json",
         "json: cannot unmarshal array into Go value of type map[string]json.RawMessage",
         "expected an object",
-        "the text is our own",
+        "the message differs",
     ),
     always(
         "bodies-that-are-no-json",
         "illegal base64 data at input byte 3",
         "key: invalid base64",
-        "the text is our own",
+        "the message differs",
     ),
     always(
         "bodies-that-are-no-json",
         "json: cannot unmarshal number into Go value of type []uint8",
         "key: expected a base64-encoded string",
-        "the text is our own",
+        "the message differs",
     ),
     always(
         "queues-that-are-refused",
         "! Unknown etcdserver: requested lease not found",
         "! NotFound etcdserver: requested lease not found",
-        "a refusal has its own code",
+        "carry a specific gRPC code",
     ),
     always(
         "queues-that-are-refused",
         "! Unknown etcdserver: key is not provided",
         "! InvalidArgument etcdserver: key is not provided",
-        "a refusal has its own code",
+        "carry a specific gRPC code",
     ),
     always(
         "a-time-to-live-that-is-too-short",
         "TTL:2",
         "TTL:1",
-        "the shortest time is `lease_ttl_ms_min` (1 s)",
+        "The minimum TTL is `lease_ttl_ms_min` (1 s)",
     ),
     always(
         "a-key-put-in-one-nested-transaction-and-deleted-in-a-later-one",
@@ -193,7 +193,7 @@ pub(crate) const DIFFERENCES: &[Difference] = &[
         "a-key-put-beside-a-delete-without-an-end",
         "= header{cluster_id:1,member_id:1,revision:1001,raft_term:1},succeeded:true,responses:[{response_delete_range{header{revision:1000}}},{response_put{header{revision:1001}}}]",
         "! InvalidArgument etcdserver: duplicate key given in txn request",
-        "a key that a delete without a range end covers",
+        "a key that an open-ended range delete also removes",
     ),
 ];
 

@@ -36,7 +36,7 @@ fn leader(node: &Node, page: &mut Page<'_>) {
     let staleness = node.log.staleness().map_or(f64::INFINITY, |behind| behind.as_secs_f64());
     page.gauge(
         "mainstay_staleness_seconds",
-        "The most by which this node's data may be out of date",
+        "An upper bound on how stale this node's data is",
         staleness,
     );
 
@@ -142,7 +142,7 @@ fn detector(node: &Node, page: &mut Page<'_>) {
             ([id, name, ("reason", reason.to_owned())], count)
         })
     });
-    let help = "Heartbeats of a peer that were ignored";
+    let help = "Heartbeats from a peer that the failure detector discarded, by reason";
     page.counters(("mainstay_peer_heartbeats_ignored", help), ignored);
 }
 

@@ -18,7 +18,7 @@ pub(super) fn write(node: &Node, page: &mut Page<'_>) {
     let segment = sites.archiver().status().newest_segment;
     page.gauge(
         "mainstay_archive_segment",
-        "The number of the newest upload of changes to the archive",
+        "The sequence number of the latest upload to the archive",
         segment,
     );
     let time = |point: Option<BackupPoint>| seconds(point.map_or(0, |point| point.time_ms));
@@ -51,6 +51,6 @@ fn drills(node: &Node, page: &mut Page<'_>) {
     page.gauge("mainstay_restore_drill_success_timestamp_seconds", help, began);
     let help = "How long the latest successful drill took to restore the newest state";
     page.gauge("mainstay_restore_drill_duration_seconds", help, seconds(newest.restore_ms));
-    let help = "How many seconds of writes a real restore would have lost, by the latest drill";
+    let help = "Seconds of writes that a restore would have lost in the latest restore drill";
     page.gauge("mainstay_restore_drill_lost_seconds", help, seconds(newest.lost_ms));
 }

@@ -34,7 +34,7 @@ fn error_budgets(node: &Node, budgets: &[ErrorBudget], page: &mut Page<'_>) {
             ([label(budget), ("urgency", urgency.to_string())], burns.into())
         })
     });
-    let help = "Whether an error budget is spent so fast that somebody must act, by urgency";
+    let help = "Whether an error budget is draining so fast that somebody must act";
     page.gauges(("mainstay_error_budget_burning", help), burning);
     // The shipped alert and the dashboard use these, so that they agree with the budgets on what a
     // failed request is.

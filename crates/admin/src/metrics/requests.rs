@@ -29,7 +29,7 @@ fn roles(node: &Node, page: &mut Page<'_>) {
     });
     let labels = |it: &RoleUsage| [("role", it.role.clone()), ("limit", it.limit.clone())];
     page.gauges(
-        ("mainstay_role_limit", "The limits of roles, by role and limit"),
+        ("mainstay_role_limit", "The configured limits of each role"),
         limits.iter().map(|it| (labels(it), it.max as f64)),
     );
     let used = limits.iter().filter_map(|it| Some((labels(it), it.used? as f64)));

@@ -54,7 +54,7 @@ report_part! {
         #[shown(Count, counter = "mainstay_archive_failures")]
         #[serde(with = "As::<Decimal>")]
         pub failures: u64,
-        /// How often this node has found a gap in the archive, which cannot be restored.
+        /// How often this node has found that some writes are missing from the archive.
         #[shown(Count, counter = "mainstay_archive_gaps")]
         #[serde(with = "As::<Decimal>")]
         pub gaps: u64,

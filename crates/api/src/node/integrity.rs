@@ -12,8 +12,8 @@ report_part! {
     #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
     #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
     pub struct Integrity {
-        /// The number of applied commands up to which a majority has confirmed this node's hash.
-        /// `None` if no other voter has confirmed any.
+        /// How many commands had been applied when a majority last confirmed the hash of this
+        /// node's data. `None` if no other voter has confirmed any.
         #[shown(Plain, gauge = "mainstay_confirmed_sequence", zero_if_unknown)]
         #[serde(with = "As::<Option<Decimal>>")]
         pub confirmed_sequence: Option<u64>,
@@ -39,7 +39,7 @@ report_part! {
         /// The part, such as `memory`, `snapshot`, `log` or `small_files`.
         #[shown(Plain, column = "Part")]
         pub part: String,
-        /// When the scrub last found a part of this node's data intact.
+        /// When the background check for corruption last passed, for each part of this node's data.
         /// In milliseconds since 1970; `None` if it has not since the start of the node.
         #[shown(Time, gauge = "mainstay_verified_timestamp_seconds", zero_if_unknown)]
         pub verified_at_ms: Option<u64>,

@@ -34,11 +34,11 @@ report_part! {
         #[shown(Count, column = "Refused", counter = "mainstay_admission_refused")]
         #[serde(with = "As::<Decimal>")]
         pub refused: u64,
-        /// The requests that a limit made wait.
+        /// Requests that were delayed by a limit.
         #[shown(Count, column = "Delayed", counter = "mainstay_admission_delayed")]
         #[serde(with = "As::<Decimal>")]
         pub delayed: u64,
-        /// Requests that exceeded a limit which is only observed, and were served anyway.
+        /// Requests that exceeded a limit, but were served because the limit is not enforced.
         #[shown(Count, column = "Observed", counter = "mainstay_admission_observed")]
         #[serde(with = "As::<Decimal>")]
         pub observed: u64,

@@ -151,7 +151,7 @@ report_part! {
         /// The 99th percentile of the time that writes spend in a stage, over 5 to 10 minutes.
         #[shown(Milliseconds, gauge = "mainstay_latency_stage_p99_seconds")]
         pub p99_ms: f64,
-        /// The number of slow writes, by the stage in which they spent the most time.
+        /// Writes that exceeded the latency budget, by their slowest processing stage.
         #[shown(Count, gauge = "mainstay_latency_stage_over_budget")]
         pub over_budget: u64,
     }

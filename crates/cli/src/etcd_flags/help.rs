@@ -41,7 +41,7 @@ pub(crate) fn help() -> String {
 }
 
 /// The decision of a row in words.
-pub(super) fn decision(row: &Row) -> String {
+fn decision(row: &Row) -> String {
     match row.decision {
         Decision::Mapped => "mapped".to_owned(),
         Decision::Ignored => "ignored".to_owned(),

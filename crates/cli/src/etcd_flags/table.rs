@@ -159,17 +159,17 @@ pub(super) static TABLE: &[Row] = &[
         "etcd ignores them, too"),
 
     refused(&[("auto-tls", Bool), ("peer-auto-tls", Bool)], &["false"],
-        "certificates that nobody can verify are not made; `mainstay tls init` makes an authority \
-         and certificates"),
+        "Mainstay generates no self-signed certificates; `mainstay tls init` creates a CA and \
+         certificates"),
     refused(&[("client-cert-allowed-hostname", Text)], &[],
-        "clients are not restricted by host name; give them an authority of their own, or users"),
+        "clients cannot be restricted by host name; use a separate CA for clients, or user accounts"),
     refused(&[("bcrypt-cost", Number)], &["10"], "passwords are always hashed with the cost 10"),
     refused(&[("discovery", Text), ("discovery-srv", Text), ("discovery-srv-name", Text),
         ("discovery-endpoints", Text), ("discovery-token", Text), ("discovery-cert", Text),
         ("discovery-key", Text), ("discovery-cacert", Text), ("discovery-user", Text),
         ("discovery-password", Text),
         ("discovery-insecure-skip-tls-verify", Bool)], &["false"],
-        "members are not discovered; list them in `--initial-cluster`"),
+        "Mainstay does not discover members; list them in `--initial-cluster`"),
     refused(&[("proxy", Text)], &["off"], "there is no proxy; let clients connect to the members"),
 ];
 

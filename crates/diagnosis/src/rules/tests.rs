@@ -146,9 +146,15 @@ fn only_with(
     assert_eq!(others, [], "one cause is one condition");
     assert_eq!(main.advice.is_none(), severity == Severity::Ok, "{main}");
     if let Some(page) = main.advice.as_ref().and_then(|advice| advice.page.as_ref()) {
-        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page).is_file(), "{page}");
+        assert_page_exists(page);
     }
     main
+}
+
+#[track_caller]
+fn assert_page_exists(link: &str) {
+    let page = link.split_once('#').map_or(link, |(page, _section)| page);
+    assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page).is_file(), "{link}");
 }
 
 #[track_caller]
@@ -520,7 +526,7 @@ fn no_fact_that_refuses_writes_leaves_a_cluster_healthy() {
         let main = diagnose(&model(&stating(cluster(1), 2, &kind.fact("why")), &[])).main;
         assert!(main.severity > Severity::Ok, "{kind:?}: {main}");
         let page = main.advice.and_then(|advice| advice.page).expect("has a page");
-        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page).is_file());
+        assert_page_exists(&page);
     }
 }
 

@@ -122,7 +122,7 @@ pub(super) fn routes() -> ApiRouter {
         "status",
         "Reports whether the cluster is healthy, with advice if it is not",
     );
-    let list_jobs = get(jobs::list, "listJobs", "Lists the jobs of all members");
+    let list_jobs = get(jobs::list, "listJobs", "Lists all members' background jobs");
     let one_job = [
         get(jobs::get, "getJob", "Reports the progress or the result of a job").with_text(OF_KEYS),
         delete(jobs::cancel, "cancelJob", "Cancels a job").honours(Repetition).with_text(OF_KEYS),
@@ -190,7 +190,7 @@ fn cluster_routes() -> ApiRouter {
         put(
             change_all,
             "changeClusterProtection",
-            "Changes rate limits and overload settings on all members, and stores them if there is a quorum",
+            "Changes rate limits and overload settings on all members, permanently if there is a quorum",
         )
         .honours(RetryAtNode),
     ];
@@ -227,7 +227,7 @@ fn cluster_routes() -> ApiRouter {
             [put(
                 node::store_protection,
                 "storeProtection",
-                "Stores rate limits and overload settings in the cluster, and fails without a quorum",
+                "Changes rate limits and overload settings permanently, or fails if there is no quorum",
             )
             .honours(RetryAtNode)
             .or(&[409])],

@@ -51,11 +51,11 @@ pub(super) fn routes() -> ApiRouter {
     let session = post(
         leases::open_session,
         "openSession",
-        "Opens a session, in which writes have numbers so that they can be retried safely",
+        "Opens a session, whose writes carry sequence numbers for safe retries",
     );
     let import = [
         get(import::get, "importState", "Reports the progress of an import from etcd"),
-        post(import::post, "import", "Runs one step of an import from etcd")
+        post(import::post, "import", "Begins, continues or ends an import from etcd")
             .honours(Repetition)
             .with_large_body(),
     ];

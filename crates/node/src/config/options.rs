@@ -38,7 +38,8 @@ option_group! {
         /// etcd's data, and `bootstrap` and `join` are ignored.
         #[arg(long, value_name = "ACTION")]
         pub etcd_data: Option<EtcdData>,
-        /// Where the conversion reads etcd's log [default: member/wal in the data directory]
+        /// The directory of etcd's write-ahead log, for converting etcd's data [default: member/wal
+        /// in the data directory]
         ///
         /// It is etcd's `--wal-dir`. The node's own log is always in the data directory.
         #[arg(long, value_name = "DIR")]
@@ -100,23 +101,25 @@ option_group! {
         /// does not list, once they have been silent for `dead_after_ms`.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub rejoin_after_removal: Option<bool>,
-        /// The ids of earlier clusters in the archive whose data you give up, so that an empty
-        /// cluster may start
+        /// The ids of archived clusters to abandon, so that an empty cluster may use the same
+        /// archive
         ///
         /// The log of a waiting node names the ids. The option has no effect on any later cluster.
         /// See docs/runbook/restored-cluster.md#starting-anew.
         #[arg(long, value_name = "ID,...", value_delimiter = ',')]
         pub start_anew_after: Option<Vec<String>>,
-        /// Whether the node repairs damage to its data: `off`, `observe` or `on` [default: on]
+        /// Whether the node repairs corrupt data: `off`, `observe` (only report) or `on` [default:
+        /// on]
         ///
         /// With `observe`, it records what it would do. With any value, a node stops serving if the
         /// keys in its memory are damaged. See docs/start/cluster.md#damage-and-repair.
         #[arg(long, value_name = "MODE")]
         pub repair: Option<String>,
-        /// How fast the scrub reads the memory, the log and the snapshot; `0` turns it off
-        /// [default: 2097152]
+        /// How fast the background check for corruption reads the data; `0` turns it off [default:
+        /// 2097152]
         ///
-        /// The rate applies to each of the three. See docs/start/cluster.md#damage-and-repair.
+        /// The rate applies to each of the memory, the log and the snapshot. See
+        /// docs/start/cluster.md#damage-and-repair.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes_per_second)]
         pub scrub_bytes_per_second: Option<u64>,
         /// The shortest time between two passes of the scrub, at most a week [default: 180000]
@@ -156,12 +159,12 @@ option_group! {
         /// The same on every node. See docs/operate/members.md#a-preferred-zone.
         #[arg(long, value_name = "ZONE")]
         pub preferred_zone: Option<String>,
-        /// The name of this node's site
+        /// The name of this node's site, such as its data centre, for disaster recovery
         ///
         /// See docs/operate/second-site.md#configuring-by-hand.
         #[arg(long)]
         pub site: Option<String>,
-        /// The shortest heartbeats and timeouts of a cluster that this node creates: `lan` or `wan`
+        /// The preset of minimum heartbeat intervals and timeouts for a new cluster: `lan` or `wan`
         /// [default: lan]
         ///
         /// `lan` has heartbeats every 50 ms and a leader lease of 300 ms, `wan` 250 and 1,500 ms.
@@ -204,7 +207,8 @@ option_group! {
         /// For how many days the archive keeps one full copy of each day [default: 30]
         #[arg(long, value_name = "DAYS", value_parser = amount::days)]
         pub archive_daily_days: Option<u64>,
-        /// How much of its log a node keeps while the archive is down [default: 4294967296]
+        /// How much unarchived Raft log a node keeps while the archive is down [default:
+        /// 4294967296]
         ///
         /// At least 64 MiB. A node with a nearly full disk keeps less.
         #[arg(long, value_name = "BYTES", value_parser = amount::bytes)]
@@ -227,13 +231,15 @@ option_group! {
         /// docs/operate/archive.md#retention-and-costs.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]
         pub archive_interval_ms: Option<u64>,
-        /// Whether a write is acknowledged `before` or `after` it is archived, or before it with a
-        /// `bounded` lag [default: before, or after with automatic failover]
+        /// When a write is acknowledged: `before` it is archived, `after` that, or `bounded`
+        /// (before, with a limited lag) [default: `after` with automatic failover, otherwise
+        /// `before`]
         ///
         /// See docs/operate/second-site.md#how-much-a-failover-may-lose.
         #[arg(long, value_name = "WHEN")]
         pub archive_ack: Option<String>,
-        /// The primary's archive, which makes a new cluster its standby
+        /// The URL of the primary's archive; with it, a new cluster starts as that primary's
+        /// standby
         ///
         /// See docs/operate/second-site.md#configuring-by-hand.
         #[arg(long, value_name = "URL")]
@@ -242,13 +248,14 @@ option_group! {
         /// the only one]
         #[arg(long, value_name = "ID")]
         pub standby_cluster: Option<String>,
-        /// The client URLs of the witness, which decides which site may write
+        /// The client URLs of the witness, a third cluster that decides which site may write
         #[arg(long, value_name = "URL,...", value_delimiter = ',')]
         pub witness: Option<Vec<String>>,
         /// A file with `NAME:PASSWORD` of a user of the witness
         #[arg(long, value_name = "FILE")]
         pub witness_user_file: Option<PathBuf>,
-        /// Whether a standby takes over by itself: `off`, `observe` or `on` [default: observe]
+        /// Whether a standby takes over by itself: `off`, `observe` (only report) or `on` [default:
+        /// observe]
         ///
         /// With `observe`, it only records that it would have taken over.
         #[arg(long, value_name = "MODE")]
@@ -348,7 +355,7 @@ option_group! {
 
 option_group! {
     /// The options from one source. `None` means that the source does not set the option.
-    #[command(next_help_heading = "Cluster settings, which change when all voters agree")]
+    #[command(next_help_heading = "Cluster settings, applied once all voters have the same value")]
     pub struct StoreOptions {
         /// Whether `auto_compaction_retention` is a time or a count: `periodic` or `revision`
         /// [default: periodic]
@@ -388,8 +395,8 @@ option_group! {
         /// At least 95 and below 100. See docs/operate/monitoring.md#error-budgets.
         #[arg(long, value_name = "PERCENT")]
         pub availability_objective: Option<Percent>,
-        /// The time that a write should take at most [default: the measured commit time plus 100,
-        /// or plus 500 with the profile wan]
+        /// The time that a write should take at most [default: the measured commit time plus 100
+        /// ms, or plus 500 ms with the profile `wan`]
         ///
         /// 1 to 60000. The commit time is two round trips and two syncs.
         #[arg(long, value_name = "MS", value_parser = amount::milliseconds)]

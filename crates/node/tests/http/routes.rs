@@ -128,7 +128,7 @@ fn the_index_lists_every_route_on_a_line_and_an_unknown_path_suggests_similar_on
         }
         assert_eq!(index.body.iter().filter(|byte| **byte == b'\n').count(), all.len() + 2);
         let detail = node.post("/v1/dr/drills", "").await.json()["detail"].to_string();
-        for similar in ["POST /v1/backup/drills (Starts a restore", "POST /v1/dr/drill (Switches"] {
+        for similar in ["POST /v1/backup/drills (Starts a restore", "POST /v1/dr/drill (Tests"] {
             assert!(detail.contains(similar), "{detail}");
         }
         let detail = node.post("/v1/jobs/1/cancel", "").await.json()["detail"].to_string();

@@ -53,7 +53,7 @@ enum RoleCommand {
         #[command(flatten)]
         keys: KeysArguments,
     },
-    /// Limit what the users of a role may use together
+    /// Limit the total space, requests, watches and leases of a role's users
     #[command(
         after_help = "space:    all versions of the keys that the role may write, and its users' leases\n\
     requests: per second on each node; 0 blocks the role, except that its leases are renewed\n\

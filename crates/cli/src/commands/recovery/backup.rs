@@ -51,7 +51,7 @@ enum BackupCommand {
     List(ArchiveArguments),
     /// Write a new full copy to the archive, which speeds up later restores
     Now,
-    /// Replay all that the current cluster has archived, and verify its checksums
+    /// Read back everything that this cluster has archived, and verify the checksums
     Verify(ArchiveArguments),
     /// Show the writes of a former primary site that were lost in a failover
     LostWrites(ArchiveArguments),

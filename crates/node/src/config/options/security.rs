@@ -9,7 +9,7 @@ option_group! {
     /// The options from one source. `None` means that the source does not set the option.
     #[command(next_help_heading = "Security")]
     pub struct SecurityOptions {
-        /// Further host names under which browsers may use this node
+        /// Host names, besides its own, by which browsers may reach this node
         ///
         /// Each with a port or without; `*` for all. Pages of these hosts may also write. See
         /// docs/operate/security.md#web-pages.
@@ -62,7 +62,8 @@ option_group! {
         /// refuses `auth disable`.
         #[arg(long, value_name = "WHETHER", num_args = 0..=1, default_missing_value = "true")]
         pub require_users: Option<bool>,
-        /// For a witness with `require_users`, a file with the `NAME:PASSWORD` of the sites' user
+        /// On a witness with `require_users`: a file with the `NAME:PASSWORD` that both sites log
+        /// in with
         ///
         /// The witness adds that user. The sites have the same file as `witness_user_file`.
         #[arg(long, value_name = "FILE")]

@@ -35,7 +35,7 @@ enum PairCommand {
         #[command(flatten)]
         rehearsal: DryRunArguments,
     },
-    /// Take the rules from the primary's configuration, if all its voters have the same options
+    /// Set the archive and failover rules from the options of the primary's voters
     Apply(DryRunArguments),
     /// Make both sites use another witness
     MoveWitness {
