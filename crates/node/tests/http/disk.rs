@@ -112,12 +112,19 @@ fn root_can_save_the_only_copy_after_the_node_has_stopped_serving_stale_reads() 
         assert_eq!(node.post("/v1/auth/enable", "").await.status, 200);
         // `root:x` in base64.
         let root = [("authorization", "Basic cm9vdDp4"), ("mainstay-timeout-ms", "500")];
+        let has_fact = async |node: &Node, fact: &str| {
+            let report = node.send("GET", "/v1/node/report", &root[..1], "").await;
+            report.json()["facts"].to_string().contains(fact)
+        };
         trouble.failing.store(true, Ordering::Relaxed);
+        node.until("a write has reached the failing disk", async |node| {
+            node.send("PUT", "/v1/kv/a", &root, "2").await;
+            has_fact(node, "storage_failed").await
+        })
+        .await;
         fs::remove_dir_all(node.directory.path()).expect("is removed");
         node.until("the node knows that it has the only copy", async |node| {
-            node.send("PUT", "/v1/kv/a", &root, "2").await;
-            let report = node.send("GET", "/v1/node/report", &root[..1], "").await;
-            report.json()["facts"].to_string().contains("only_copy")
+            has_fact(node, "only_copy").await
         })
         .await;
 
