@@ -105,6 +105,7 @@ impl<T: Into<Self>> From<Option<T>> for Value {
 impl Field {
     pub(crate) const fn new(help: &'static str, unit: Unit) -> Self {
         let help = help.trim_ascii();
+        assert!(matches!(help.as_bytes(), [.., b'.']), "a field's first line must end a sentence");
         Self {
             help,
             unit,

@@ -43,14 +43,14 @@ report_part! {
         pub lacks_quorum: bool,
         /// Automatic failover: `off`, `observe` or `on`; `paused` in place of `on` during a pause.
         pub failover: String,
-        /// The time until the primary site's lease at the witness expires. `None` without a
-        /// witness, and at a standby.
+        /// The time until the primary site's lease at the witness expires.
+        /// `None` without a witness, and at a standby.
         #[shown(Milliseconds, gauge = "mainstay_site_permit_seconds", zero_if_unknown)]
         pub permit_ms: Option<u64>,
         /// For how long a permit lasts after its last renewal; `None` without a witness.
         pub permit_ttl_ms: Option<u64>,
-        /// How far a standby's data is behind, measured with both sites' wall clocks (as a metric, 0
-        /// if unknown).
+        /// How far a standby's data is behind; the metric is 0 if that is unknown.
+        /// It is measured with both sites' wall clocks.
         #[shown(Milliseconds, column = "Lag", gauge = "mainstay_site_lag_seconds", zero_if_unknown)]
         pub lag_ms: Option<u64>,
         /// The longest time span of acknowledged writes that a failover would lose now (RPO); `None` if

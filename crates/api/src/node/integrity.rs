@@ -12,8 +12,8 @@ report_part! {
     #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
     #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
     pub struct Integrity {
-        /// How many commands had been applied when a majority last confirmed the hash of this
-        /// node's data. `None` if no other voter has confirmed any.
+        /// How many commands had been applied when a majority last confirmed this node's data.
+        /// `None` if no other voter has confirmed any.
         #[shown(Plain, gauge = "mainstay_confirmed_sequence", zero_if_unknown)]
         #[serde(with = "As::<Option<Decimal>>")]
         pub confirmed_sequence: Option<u64>,
